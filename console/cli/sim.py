@@ -40,8 +40,19 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
 @click.option("--kube", is_flag=True, help="Serve it as pods, by a simulated Kubernetes API with Chaos Mesh.")
 @click.option(
     "--bug",
-    type=click.Choice(["lost-write", "deposed-read", "double-swap", "snapshot-panic"]),
-    help="Plant a bug in the stores, for the consistency check or an experiment to find.",
+    type=click.Choice(
+        [
+            "lost-write",
+            "deposed-read",
+            "double-swap",
+            "snapshot-panic",
+            "lost-row",
+            "stale-follower",
+            "timestamp-fallback",
+            "leaders-stay-away",
+        ]
+    ),
+    help="Plant a bug, for the consistency check or an experiment to find.",
 )
 def sim(
     seed: int,

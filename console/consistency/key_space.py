@@ -9,14 +9,15 @@ from typing import Any
 
 from console.faults.fault_catalogue import BACKGROUND_KINDS
 from console.faults.lab import Lab, read_loop_time
-from console.faults.store_endpoint import open_store_endpoint
+from console.faults.server_endpoint import open_store_endpoint
 from console.model.consistency import Ending, format_database
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.check_keys import add_keys, forget_keys
 from console.storage.journal import Journal
 from console.tikv.address import STORE_PORT
-from console.tikv.raw_client import RawClient, StoreEndpoint
+from console.tikv.grpc_channel import Endpoint
+from console.tikv.raw_client import RawClient
 
 from . import keys
 from .order import REMOVE_TIMEOUT_S, CheckOrder
@@ -36,12 +37,16 @@ class KeySpace:
         self._order = order
         self._lab = lab
         self._db = db
-        self._raw = raw or RawClient(lab.pd, self._find_endpoint, lab.load_tls(order.settings))
+        self._raw = raw or self.create_raw_client()
         self.sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
         self.client = self.sql or self._raw
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
         self._sql_leaders: dict[int, int] = {}  # store by region
+
+    def create_raw_client(self) -> RawClient:
+        """Return a client of the stores with connections of its own. Raises TlsError."""
+        return RawClient(self._lab.pd, self._find_endpoint, self._lab.load_tls(self._order.settings))
 
     def list_stores(self) -> set[str]:
         """Return the stores that may lead keys."""
@@ -102,7 +107,7 @@ class KeySpace:
             raise KeysRemainError(message)
         await forget_keys(self._db, order.lab, order.run)
 
-    async def _find_endpoint(self, store: int) -> StoreEndpoint:
+    async def _find_endpoint(self, store: int) -> Endpoint:
         if store not in self._rows:
             await self._list_serving()
         row = self._rows.get(store)

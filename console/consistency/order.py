@@ -20,6 +20,7 @@ import msgspec
 from console.faults.lab import Lab
 from console.faults.watchdog_process import open_log
 from console.model.consistency import CheckState
+from console.model.oracles import Oracle
 from console.model.own_load import is_load_run
 from console.model.own_process import build_own_command, build_own_environment
 from console.settings import RecordSettings, Settings
@@ -30,6 +31,7 @@ HISTORY_FOLDER = "histories"
 MAX_LINE_BYTES = 1 << 20
 REMOVE_TIMEOUT_S = 60.0
 IN_USE_S = 600.0  # a history that was written since then may belong to a check that runs
+CONCLUDE_LINE = b"conclude"  # It tells a check that its console will wait for the oracles.
 StateT_co = TypeVar("StateT_co", covariant=True)
 
 
@@ -50,6 +52,8 @@ class CheckOrder(msgspec.Struct, frozen=True):
     stale_reads: bool = False
     only_removes: bool = False  # it removes the keys of an earlier check
     through_sql: bool = False  # its keys are in a database of TiDB
+    oracles: tuple[Oracle, ...] = ()
+    settle_s: float = 0.0  # on the session clock
 
 
 def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:

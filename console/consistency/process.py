@@ -6,23 +6,28 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from console.faults.lab import Lab, read_loop_time
+from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict
 from console.model.platform import PlatformError
 from console.model.text import pluralize
 from console.storage import Database, StorageError, audit
 from console.storage.journal import Journal
 from console.tikv.raw_client import RawClient
+from console.tikv.timestamp_client import TimestampClient
 
 from .child import join_troubles, run_child, write_state
 from .coverage import FaultCoverage
 from .history import HistoryWriter
 from .key_space import KeySpace, KeysRemainError
-from .order import HISTORY_FOLDER, CheckOrder
+from .oracles.judge import OracleClients
+from .oracles.panel import OraclePanel
+from .order import CONCLUDE_LINE, HISTORY_FOLDER, CheckOrder
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
 
 TICK_S = 1.0
@@ -40,16 +45,23 @@ class CheckProcess:
         db: Database,
         tell: Callable[[CheckState], None] = write_state,
         client: RawClient | None = None,
+        oracle_clients: OracleClients | None = None,
     ) -> None:
         self._order = order
         self._db = db
         self._tell = tell
         self._keys = KeySpace(order, lab, db, client)
+        self._oracles = OraclePanel(order, lab, oracle_clients or self._create_oracle_clients(lab))
+        self._concludes = False
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
         self._journal = Journal(db, order.lab)
         self._coverage = FaultCoverage(())
         self._stop = asyncio.Event()
+
+    def _create_oracle_clients(self, lab: Lab) -> OracleClients:
+        timestamps = TimestampClient(partial(open_member_endpoint, lab), lab.load_tls(self._order.settings))
+        return OracleClients(self._keys.create_raw_client(), timestamps)
 
     def _now(self) -> float:
         return (read_loop_time() - self._order.zero) * self._order.speed
@@ -71,6 +83,7 @@ class CheckProcess:
             for task in helpers:
                 task.cancel()
             await self._keys.client.close()
+            await self._oracles.close()
         return replace(self._state, phase=CheckPhase.ENDED, ticks=())
 
     def stop(self) -> None:
@@ -78,8 +91,11 @@ class CheckProcess:
         self._stop.set()
 
     async def _obey(self, commands: asyncio.StreamReader) -> None:
-        """Each line says whether reads are stale. The end of the input ends the check, as when the console dies."""
+        """A line says whether reads are stale. The end of the input ends the check, as when the console dies."""
         while line := await commands.readline():
+            if line.strip() == CONCLUDE_LINE:
+                self._concludes = True
+                continue
             self._state = replace(self._state, stale_reads=line.strip() == b"stale")
             if self._recorder is not None:
                 self._recorder.stale_reads = self._state.stale_reads
@@ -88,6 +104,7 @@ class CheckProcess:
     async def _record(self) -> None:
         order = self._order
         await self._keys.create(with_bank=True)
+        await self._oracles.prepare()
         self._coverage = FaultCoverage(await self._journal.list_recent())
         folder = Path(order.database).parent / HISTORY_FOLDER / order.run
         with contextlib.ExitStack() as stack:
@@ -113,16 +130,22 @@ class CheckProcess:
         if unread and judgement.verdict is Verdict.VALID:
             reason = f"{pluralize(unread, 'key')} could not be read at the end"
             self._state = replace(self._state, judgement=replace(judgement, verdict=Verdict.NOT_TESTED, reason=reason))
+        if self._concludes:
+            results = await self._oracles.conclude()
+            self._state = replace(self._state, oracles=results)
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
         recording = asyncio.create_task(recorder.record())
         stopped = asyncio.create_task(self._stop.wait())
         spreading = asyncio.create_task(self._keys.keep_spreading())
         covering = asyncio.create_task(self._keep_covering(recorder, self._coverage))
+        watching = asyncio.create_task(self._oracles.watch())
         await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
-        for task in (stopped, spreading, covering):
+        for task in (stopped, spreading, covering, watching):
             task.cancel()
         recorder.stop()
+        with contextlib.suppress(asyncio.CancelledError):
+            await watching  # An oracle that has failed must not pass for one that found nothing.
         try:
             await recording
         except ExceptionGroup as errors:

@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from .oracles import Oracle, OracleResult
 from .text import join_words, pluralize
 
 CLIENTS = 9
@@ -117,6 +118,7 @@ class CheckState(Struct, frozen=True):
     history: str = ""  # the path of its history
     trouble: str = ""  # why it could not go on, or why keys remain
     unled: tuple[str, ...] = ()  # the stores that lead none of its keys
+    oracles: tuple[OracleResult, ...] = ()  # known at its end
 
     @property
     def is_running(self) -> bool:
@@ -164,6 +166,8 @@ class CheckRequest(Struct, frozen=True):
     is_raw: bool = False  # the operator says that the cluster holds no transactional data
     # Reads go to followers, which may answer from their own data; a healthy TiKV then fails the check, without harm.
     stale_reads: bool = False
+    oracles: tuple[Oracle, ...] = ()
+    settle_s: float = 0.0  # how long the cluster is given to settle at the end
 
 
 class CheckPreview(Struct, frozen=True):

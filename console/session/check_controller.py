@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from console.consistency.consent import count_ranges, preview_check
 from console.consistency.order import (
+    CONCLUDE_LINE,
     RunningClient,
     build_order,
     create_run_name,
@@ -101,7 +102,13 @@ class CheckController:
             parts = count_ranges(await actor.lab.list_instances())
             order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
             order = replace(
-                order, zero=clock.zero, speed=clock.speed, stale_reads=request.stale_reads, through_sql=through_sql
+                order,
+                zero=clock.zero,
+                speed=clock.speed,
+                stale_reads=request.stale_reads,
+                through_sql=through_sql,
+                oracles=request.oracles,
+                settle_s=request.settle_s,
             )
             database = {"database": format_database(run)} if through_sql else {}
             await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
@@ -151,6 +158,7 @@ class CheckController:
     async def stop(self) -> CheckState | None:
         """End the check, wait until it has read and removed its keys, and return its last state."""
         if self._process is not None and self._following is not None:
+            self._process.send_line(CONCLUDE_LINE)
             self._process.stop()
             await asyncio.wait({self._following})
         return self.state

@@ -19,7 +19,7 @@ from console.tikv.address import STORE_PORT, split_address
 from .components import SessionResources
 
 if TYPE_CHECKING:
-    from console.tikv.raw_client import StoreEndpoint
+    from console.tikv.grpc_channel import Endpoint
 
 PERMISSION_PERIOD_S = 2.0
 TURNED_OFF = "they are turned off; `:reads on` starts them"
@@ -90,10 +90,10 @@ class ReadingSupervisor:
         client = RawClient(self._sources.pd, self._find_endpoint, load_tls(components.settings))
         await ReadingClient(self._sources.pd, client, components.clock, self._feed).run(self._list_up_stores())
 
-    async def _find_endpoint(self, store_id: int) -> StoreEndpoint:
+    async def _find_endpoint(self, store_id: int) -> Endpoint:
         """Return where a store is reached: through its platform, or without one at the address that it advertises."""
-        from console.faults.store_endpoint import open_store_endpoint
-        from console.tikv.raw_client import StoreEndpoint
+        from console.faults.server_endpoint import open_store_endpoint
+        from console.tikv.grpc_channel import Endpoint
 
         stores = self._components.pipeline.cluster.stores.values()
         store = next((store for store in stores if store.pd is not None and store.pd.id == store_id), None)
@@ -103,4 +103,4 @@ class ReadingSupervisor:
         if self._components.actor is not None and instance is not None:
             return await open_store_endpoint(self._components.actor.lab, instance, store.pd.address)
         host, port = split_address(store.pd.address)
-        return StoreEndpoint(store.name, host, port or STORE_PORT, (store.pd.address,))
+        return Endpoint(store.name, host, port or STORE_PORT, (store.pd.address,))

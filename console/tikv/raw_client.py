@@ -9,17 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
-from google.protobuf.message import DecodeError
 from grpclib.client import Channel, UnaryUnaryMethod
-from grpclib.config import Configuration
-from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
-from h2.exceptions import H2Error
 
 from console.boundary.protobuf import build_messages
 from console.boundary.shapes import read_list, read_mapping
@@ -27,7 +22,7 @@ from console.model.consistency import Ending
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 
-from .address import join_address
+from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel
 from .pd_client import PdClient
 from .region_answers import is_learner
 from .tls import NO_TLS, TlsAccess
@@ -37,6 +32,7 @@ ROUTE_PERIOD_S = 1.0  # between two questions to PD about one key
 SCAN_LIMIT = 1024
 # Before a write is proposed. `region_not_found` and `stale_command` also answer proposals that may yet be applied.
 _REFUSING_ERRORS = ("not_leader", "key_not_in_region", "epoch_not_match", "store_not_match")
+_REPLICA_READ = {"replica_read": True}
 _ANSWER_FIELDS = "1 region_error Error, 2 error string"
 _RAW_MESSAGES = build_messages(
     {
@@ -47,7 +43,7 @@ _RAW_MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
         "8 store_not_match Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
@@ -62,19 +58,16 @@ _RAW_MESSAGES = build_messages(
         "RawBatchDeleteAnswer": _ANSWER_FIELDS,
         "KeyRange": "1 start_key bytes, 2 end_key bytes",
         "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
-        "RawChecksumAnswer": _ANSWER_FIELDS,
+        "RawChecksumAnswer": f"{_ANSWER_FIELDS}, 3 checksum uint64, 4 total_kvs uint64",
     }
 )
 
 
-@dataclass(frozen=True, slots=True)
-class StoreEndpoint:
-    """The place where this machine reaches a store."""
+class Checksum(NamedTuple):
+    """The content of a key range on one store."""
 
-    component: str
-    host: str
-    port: int
-    names: tuple[str, ...]  # those that its certificate may have instead
+    crc: int
+    keys: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,13 +117,11 @@ class RawClient:
     """
 
     def __init__(
-        self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[StoreEndpoint]], tls: TlsAccess = NO_TLS
+        self, pd: PdClient, find_endpoint: Callable[[int], Awaitable[Endpoint]], tls: TlsAccess = NO_TLS
     ) -> None:
         self._pd = pd
         self._find_endpoint = find_endpoint
         self._tls = tls
-        if tls.context is not None:
-            tls.context.set_alpn_protocols(["h2"])
         self._regions: list[RegionRoute] = []
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
@@ -140,6 +131,10 @@ class RawClient:
     def list_stores(self, key: bytes) -> list[int]:
         """Return the stores that are known to hold a key."""
         return next((list(r.peers) for r in self._regions if r.holds(key)), [])
+
+    def list_followers(self, key: bytes) -> list[int]:
+        """Return the stores that are known to hold a key, but for the one that is taken for its leader."""
+        return next(([store for store in r.peers if store != r.leader] for r in self._regions if r.holds(key)), [])
 
     def set_routes(self, regions: list[RegionRoute]) -> None:
         """Replace all known routes by these, which PD has just told."""
@@ -155,10 +150,19 @@ class RawClient:
         Args:
             is_stale: It may answer from its own data.
         """
-        result, answer = await self._call("RawGet", key, {"key": key}, store=store, is_stale=is_stale)
+        return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags={"stale_read": is_stale}))
+
+    async def read_replica(self, key: bytes, store: int) -> RawResult:
+        """Read a key from a follower, which first has to apply all that its leader has committed."""
+        return _add_value(*await self._call("RawGet", key, {"key": key}, store=store, flags=_REPLICA_READ))
+
+    async def read_checksum(self, region: RegionRoute, store: int, start: bytes, end: bytes) -> RawResult:
+        """Find the `Checksum` of a range on one replica, as `read_replica` finds a value."""
+        fields = {"ranges": [{"start_key": start, "end_key": end}]}
+        result, answer = await self._call("RawChecksum", start, fields, region, store, _REPLICA_READ)
         if answer is None:
             return result
-        return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
+        return RawResult(Ending.DONE, result.store, (Checksum(answer.checksum, answer.total_kvs),))
 
     async def touch(self, key: bytes, store: int) -> RawResult:
         """Let a store read a key without fetching its value. Only the leader of its region does so.
@@ -250,7 +254,7 @@ class RawClient:
         fields: dict[str, Any],
         region: RegionRoute | None = None,
         store: int | None = None,
-        is_stale: bool = False,
+        flags: Mapping[str, bool] | None = None,
     ) -> tuple[RawResult, Any]:
         """Send one request, once. Returns its outcome, and the answer if it was served."""
         region = region or await self.find_region(key)
@@ -259,7 +263,7 @@ class RawClient:
         is_to_leader = store is None or store not in region.peers
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
-        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, "stale_read": is_stale}
+        context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, **(flags or {})}
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -269,11 +273,11 @@ class RawClient:
         try:
             async with asyncio.timeout(DEADLINE_S):
                 answer = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
-        except (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError) as error:
+        except CALL_ERRORS as error:
             if self._channels.get(store, ("", None))[1] is channel:
                 self._channels.pop(store)[1].close()  # the store may come back at another port
             _try_next_peer(region, store)
-            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {_describe_error(error)}"), None
+            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
         if answer.HasField("region_error"):
             if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
                 region.former = None
@@ -296,23 +300,10 @@ class RawClient:
                 if store not in self._channels:
                     end = await self._find_endpoint(store)
                     place = f"{end.component} at {end.host}:{end.port}"
-                    url = f"https://{join_address(end.host, end.port)}"
-                    self._tls.add_names(url, end.names)
-                    channel = await self._tls.connect_by_name(url, partial(self._open_channel, end))
-                    self._channels[store] = end.component, channel
+                    self._channels[store] = end.component, await open_channel(end, self._tls)
                 return self._channels[store]
         except OSError as error:
-            raise PlatformError(f"{place}: {_describe_error(error)}", away=True) from error
-
-    async def _open_channel(self, end: StoreEndpoint, name: str) -> Channel:
-        config = Configuration(ssl_target_name_override=name if self._tls.context else None)
-        channel = Channel(end.host, end.port, ssl=self._tls.context, config=config)
-        try:
-            await channel.__connect__()
-        except BaseException:
-            channel.close()
-            raise
-        return channel
+            raise PlatformError(f"{place}: {describe_call_error(error)}", away=True) from error
 
 
 async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
@@ -323,6 +314,12 @@ async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
         return None
     region = parse_region(answer.body) if answer.ok else None
     return region if region is not None and region.holds(key) else None
+
+
+def _add_value(result: RawResult, answer: Any) -> RawResult:
+    if answer is None:
+        return result
+    return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
 
 
 def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
@@ -339,10 +336,6 @@ def _try_next_peer(region: RegionRoute, failed: int) -> None:
     if region.leader == failed:
         stores = list(region.peers)
         region.leader = stores[(stores.index(failed) + 1) % len(stores)]
-
-
-def _describe_error(error: Exception) -> str:
-    return "no answer in time" if isinstance(error, TimeoutError) else (str(error) or type(error).__name__)[:200]
 
 
 def parse_region(body: Any) -> RegionRoute | None:

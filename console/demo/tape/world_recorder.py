@@ -10,8 +10,10 @@ from typing import Any, Generic, TypeVar
 from msgspec.structs import replace
 
 from console.consistency.child import Work
+from console.consistency.oracles.judge import OracleClients
 from console.consistency.order import CheckOrder
 from console.consistency.process import CheckProcess
+from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckState
 from console.model.own_load import OwnLoadState
 from console.model.platform import PlatformError
@@ -26,6 +28,7 @@ from console.sim.wire.reachability import find_port_state
 from console.sim.wire.tikv.raw_service import format_response, parse_request
 from console.storage import Database
 from console.tikv.raw_client import RawClient
+from console.tikv.timestamp_client import TimestampClient
 
 from .world_lab import WorldLab
 
@@ -77,6 +80,23 @@ class WorldRawClient(RawClient):
         return state is PortState.OPEN
 
 
+class _WorldTimestampClient(TimestampClient):
+    """Requests for timestamps to the simulated members."""
+
+    def __init__(self, lab: WorldLab) -> None:
+        super().__init__(partial(open_member_endpoint, lab))
+        self._lab = lab
+
+    async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
+        await asyncio.sleep(ROUND_TRIP_S)
+        pd = self._lab.advance_world().pd
+        assert cluster_id == pd.id
+        timestamp = pd.timestamps.allocate(pd.members[member])
+        if timestamp is None:
+            raise PlatformError(f"{member} does not lead PD")
+        return timestamp
+
+
 class _WorldProcess(Generic[StateT]):
     """Implements `RunningClient` as a task of the session's own event loop."""
 
@@ -115,7 +135,8 @@ class WorldRecorder(_WorldProcess[CheckState]):
     """A consistency check."""
 
     def __init__(self, lab: WorldLab, db: Database, order: CheckOrder) -> None:
-        super().__init__(lambda tell: CheckProcess(order, lab, db, tell, WorldRawClient(lab)))
+        oracle_clients = OracleClients(WorldRawClient(lab), _WorldTimestampClient(lab))
+        super().__init__(lambda tell: CheckProcess(order, lab, db, tell, WorldRawClient(lab), oracle_clients))
 
     async def follow_states(self) -> AsyncIterator[CheckState]:
         """Yield its states until it has ended."""

@@ -27,6 +27,7 @@ from .reachability import PortUpdater
 
 RequestHandler = Callable[[PortListener, web.BaseRequest], Awaitable[web.StreamResponse]]
 KEEPALIVE_S = 75.0
+HTTP2_PREFACE = b"PRI "
 SUBNET_TRIES = 40
 LOG = logging.getLogger("console.sim.wire")
 
@@ -58,16 +59,17 @@ def _try_bind(host: str, port: int) -> None:
 
 
 class _WaitingProtocol(asyncio.Protocol):
-    """Hands a connection to gRPC at its first bytes, so that a TCP prober does not cause the import of grpclib."""
+    """Chooses the protocol of a connection by its first bytes. So a TCP prober does not cause the import of grpclib."""
 
-    def __init__(self, build_protocol: Callable[[], asyncio.Protocol]) -> None:
+    def __init__(self, build_protocol: Callable[[bytes, asyncio.BaseTransport], asyncio.BaseProtocol]) -> None:
         self._build_protocol = build_protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        protocol = self._build_protocol()
+        protocol = self._build_protocol(data, self._transport)
+        assert isinstance(protocol, asyncio.Protocol)
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
         protocol.data_received(data)
@@ -93,23 +95,42 @@ class Ports:
             self._open_store_ports(node)
 
     def _open_member_ports(self, member: PdMember) -> None:
-        handle = PdPort(self.world, self.clock, member).handle
         container = member.container
-        published = self._open_http_port(handle, container, CLIENT_PORT, "127.0.0.1", 0)
+        published = self._open_member_port(member, "127.0.0.1", 0)
         container.ports[CLIENT_PORT] = published.port
         listeners = [published]
         if self._direct:
-            listeners.append(self._open_http_port(handle, container, CLIENT_PORT, container.address, CLIENT_PORT))
+            listeners.append(self._open_member_port(member, container.address, CLIENT_PORT))
         member.has_silent_connection = lambda: any(listener.has_silent_connection() for listener in listeners)
+
+    def _open_member_port(self, member: PdMember, host: str, port: int) -> PortListener:
+        """Open a port that speaks both HTTP and gRPC, as PD's does."""
+
+        @cache
+        def load_service() -> Callable[[], asyncio.Protocol]:
+            from console.sim.wire.pd.timestamp_service import TimestampService
+
+            return TimestampService(self.clock, member, listener).build_protocol
+
+        def choose_protocol(first_bytes: bytes, transport: asyncio.BaseTransport) -> asyncio.BaseProtocol:
+            if not first_bytes.startswith(HTTP2_PREFACE):
+                return server()
+            listener.note_request(transport)
+            return load_service()()
+
+        server = self._create_server(PdPort(self.world, self.clock, member).handle, lambda: listener)
+        listener = PortListener(lambda: _WaitingProtocol(choose_protocol), host, port, self._tls)
+        self.updater.add_port(listener, member.container, CLIENT_PORT, published=host == "127.0.0.1")
+        return listener
 
     def _open_store_ports(self, node: StoreNode) -> None:
         handle = StatusPort(self.world, self.clock, node).handle
         container = node.container
-        published = self._open_http_port(handle, container, STATUS_PORT, "127.0.0.1", 0)
+        published = self._open_status_port(handle, container, "127.0.0.1", 0)
         container.ports[STATUS_PORT] = published.port
         container.ports[STORE_PORT] = self._open_grpc_port(node, "127.0.0.1", 0).port
         if self._direct:
-            self._open_http_port(handle, container, STATUS_PORT, container.address, STATUS_PORT)
+            self._open_status_port(handle, container, container.address, STATUS_PORT)
             self._open_grpc_port(node, container.address, STORE_PORT)
 
     def _open_grpc_port(self, node: StoreNode, host: str, port: int) -> PortListener:
@@ -119,27 +140,28 @@ class Ports:
 
             return RawService(self.clock, node, listener).build_protocol
 
-        listener = PortListener(lambda: _WaitingProtocol(lambda: load_service()()), host, port, self._tls)
+        listener = PortListener(
+            lambda: _WaitingProtocol(lambda _first_bytes, _transport: load_service()()), host, port, self._tls
+        )
         self.updater.add_port(listener, node.container, STORE_PORT, published=host == "127.0.0.1")
         return listener
 
-    def _open_http_port(
-        self, handle: RequestHandler, container: SimContainer, inner: int, host: str, port: int
-    ) -> PortListener:
-        listeners: list[PortListener] = []
+    def _open_status_port(self, handle: RequestHandler, container: SimContainer, host: str, port: int) -> PortListener:
+        server = self._create_server(handle, lambda: listener)
+        listener: PortListener = PortListener(server, host, port, self._tls, is_serial=True)
+        self.updater.add_port(listener, container, STATUS_PORT, published=host == "127.0.0.1")
+        return listener
 
+    def _create_server(self, handle: RequestHandler, get_listener: Callable[[], PortListener]) -> web.Server:
         async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
-            listeners[0].note_request(request.transport)
-            return await handle(listeners[0], request)
+            get_listener().note_request(request.transport)
+            return await handle(get_listener(), request)
 
         server = web.Server(
             handle_request, keepalive_timeout=KEEPALIVE_S, access_log=None, logger=LOG, handler_cancellation=True
         )
         self._servers.append(server)
-        listener = PortListener(server, host, port, self._tls, is_serial=inner == STATUS_PORT)
-        listeners.append(listener)
-        self.updater.add_port(listener, container, inner, published=host == "127.0.0.1")
-        return listener
+        return server
 
     async def close(self) -> None:
         """Close every port and connection."""

@@ -17,12 +17,16 @@ GIB = 1 << 30
 
 
 class PlantedBug(StrEnum):
-    """A defect of the simulated stores, for the consistency check or an experiment to find."""
+    """A defect of the simulated cluster, for the consistency check or an experiment to find."""
 
     LOST_WRITE = "lost-write"  # a leader acknowledges a write before its followers have it
     DEPOSED_READ = "deposed-read"  # a leader that was cut off goes on answering reads after the election
     DOUBLE_SWAP = "double-swap"  # some swaps are applied twice
     SNAPSHOT_PANIC = "snapshot-panic"  # a store panics when another has returned and needs a snapshot from it
+    LOST_ROW = "lost-row"  # a follower that catches up after an absence loses an old key
+    STALE_FOLLOWER = "stale-follower"  # a follower answers a replica read without asking its leader
+    TIMESTAMP_FALLBACK = "timestamp-fallback"  # a new leader of PD begins below the timestamps of the one before
+    LEADERS_STAY_AWAY = "leaders-stay-away"  # PD gives no leaders back to a store that has lost its own
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from .member import CLIENT_PORT, PdMember
 from .repair import ReplicaRepair
 from .schedule import Scheduling
 from .stores import PdStores
+from .timestamps import Timestamps
 
 
 class PdCluster:
@@ -33,6 +34,7 @@ class PdCluster:
         self.stores = PdStores(kernel, raft, self.config)
         self.schedule = Scheduling(kernel, raft, self.stores, self.config, self.get_leader_uptime)
         self.repair = ReplicaRepair(kernel, raft, self.stores, self.config, self.schedule)
+        self.timestamps = Timestamps(kernel, self.elections, raft)
         self.bootstrapped_wall = kernel.get_wall_time()
         self.rate_limits: dict[str, dict[str, float]] = {}
         self.registered: dict[bytes, bytes] = {}  # in etcd, by other programs such as TiDB

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from console.sim.physics.kernel.event_queue import SimTimer
-from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
 
@@ -198,6 +198,8 @@ class Scheduling:
                 return started
         if self._is_running("shuffle-leader-scheduler") and self._shuffle_leader():
             return 1
+        if self.kernel.spec.bug is PlantedBug.LEADERS_STAY_AWAY:
+            return 0
         return self._balance_leaders() if self._is_running("balance-leader-scheduler") else 0
 
     def _shuffle_leader(self) -> bool:

@@ -44,6 +44,7 @@ class RawRequest:
     changes: Mapping[bytes, bytes | None] | None = None
     expected: tuple[bytes | None, ...] = ()  # the value that a swap needs at `start`, as a tuple of one
     is_stale: bool = False
+    is_replica_read: bool = False  # a follower may answer, once it has all that its leader has committed
     is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
 
 
@@ -68,6 +69,7 @@ class RawData:
         self._newest: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
         self._deposed: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
         self._uncopied: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)  # time, key, old value
+        self._lost: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
@@ -85,6 +87,8 @@ class RawData:
         region.awake_until = self.kernel.now + AWAKE_S
         if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
             return reply(self._read_own_data(region, store, request))
+        if request.changes is None and request.is_replica_read and region.leader != store:
+            return reply(self._read_as_follower(region, store, request))
         if region.leader != store:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None
@@ -144,7 +148,7 @@ class RawData:
 
     def _apply(self, region: Region, request: RawRequest) -> RawAnswer:
         if request.changes is None:
-            return RawAnswer(found=_select_range(self.committed, region, request))
+            return RawAnswer(found=_select_range(self.committed, region, request, self._lost[region.leader]))
         met = self.committed.get(request.start)
         if request.expected in ((), (met,)):
             for key, value in request.changes.items():
@@ -168,6 +172,8 @@ class RawData:
         self._set_value(key, value)
 
     def _set_value(self, key: bytes, value: bytes | None) -> None:
+        for lost in self._lost.values():
+            lost.pop(key, None)
         if value is None:
             self.committed.pop(key, None)
         else:
@@ -177,11 +183,21 @@ class RawData:
         """Bring a store's copy of a region up to date. Returns False if it does not hear the leader."""
         if not region.leader or not self.raft.is_linked(region.leader, store):
             return False
-        for key in [key for key in self._outdated[store] if region.holds(key)]:
+        missed = [key for key in self._outdated[store] if region.holds(key)]
+        for key in missed:
             del self._outdated[store][key]
+        if missed and self.bug is PlantedBug.LOST_ROW and (held := list(filter(region.holds, self.committed))):
+            self._lost[store][held[0]] = None
         if self._deposed.get(region.id) == store:
             del self._deposed[region.id]
         return True
+
+    def _read_as_follower(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
+        if self.bug is PlantedBug.STALE_FOLLOWER and request.is_load:
+            return self._read_own_data(region, store, request)
+        if not region.healthy or not self._catch_up(region, store):
+            return RawAnswer(RegionError.NOT_LEADER)
+        return RawAnswer(found=_select_range(self.committed, region, request, self._lost[store]))
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
         """A follower learns that a write is committed with the next write, or with the next heartbeat."""

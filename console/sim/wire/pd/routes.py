@@ -45,6 +45,7 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
         ),
     ),
     ("GET", r"/cluster/status", at.answer_cluster_status),
+    ("GET", r"/min-resolved-ts", lambda q: answer_pretty({"min_resolved_ts": q.world.pd.timestamps.find_resolved()})),
     ("GET", r"/regions", at_regions.answer_all_regions),
     ("GET", r"/regions/count", lambda q: answer_pretty({"count": len(q.world.raft.regions), "regions": None})),
     ("GET", r"/regions/key", at_regions.answer_key_range),

@@ -6,6 +6,7 @@ The schema is written apart from the client's, so that a change of one side alon
 from __future__ import annotations
 
 import asyncio
+import zlib
 from collections.abc import Callable
 from functools import partial
 from itertools import islice
@@ -32,7 +33,7 @@ MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
         "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
@@ -46,7 +47,7 @@ MESSAGES = build_messages(
         "RawBatchDeleteResponse": _ERRORS,
         "KeyRange": "1 start_key bytes, 2 end_key bytes",
         "RawChecksum": "1 context Context, 3 ranges KeyRange[]",
-        "RawChecksumResponse": f"{_ERRORS}, 4 total_kvs uint64",
+        "RawChecksumResponse": f"{_ERRORS}, 3 checksum uint64, 4 total_kvs uint64",
     }
 )
 
@@ -71,6 +72,13 @@ def _parse_checksum(asked: Any) -> dict[str, Any]:
     return {"start": first.start_key, "end": first.end_key, "is_load": False}
 
 
+def _format_checksum(_asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
+    checksum = 0
+    for key, value in found.items():
+        checksum ^= zlib.crc32(key + value)
+    return {"checksum": checksum, "total_kvs": len(found)}
+
+
 # For each call: the fields of its `RawRequest`, and those of its answer.
 _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[bytes, bytes]], dict[str, Any]]]] = {
     "RawGet": (
@@ -83,7 +91,7 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
         _format_swap,
     ),
     "RawScan": (lambda asked: {"start": asked.start_key, "end": asked.end_key}, _format_scan),
-    "RawChecksum": (_parse_checksum, lambda _asked, found: {"total_kvs": len(found)}),
+    "RawChecksum": (_parse_checksum, _format_checksum),
     "RawBatchDelete": (
         lambda asked: {"start": min(asked.keys, default=b""), "changes": dict.fromkeys(asked.keys)},
         lambda _asked, _found: {},
@@ -96,7 +104,7 @@ def parse_request(call: str, asked: Any) -> RawRequest:
     context = asked.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
     fields = _CALLS[call][0](asked)
-    return RawRequest(*route, is_stale=context.stale_read, **fields)
+    return RawRequest(*route, is_stale=context.stale_read, is_replica_read=context.replica_read, **fields)
 
 
 def format_response(call: str, asked: Any, answer: RawAnswer) -> Any:

@@ -1,0 +1,66 @@
+"""The oracle for reads from followers: they show every write that was acknowledged before they began.
+
+It asks for no more. A follower may show a write before its leader does (pingcap/tidb 43583), so these reads are kept
+out of the histories that have to be linearizable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+
+from console.consistency.keys import format_prefix
+from console.consistency.order import CheckOrder
+from console.faults.lab import Lab
+from console.model.consistency import MIN_TESTED_OPERATIONS, Ending
+from console.model.oracles import Oracle, OracleResult
+from console.model.platform import PlatformError
+from console.model.text import pluralize
+
+from .judge import Judge, OracleClients
+
+PERIOD_S = 0.5  # between two writes to one range
+
+
+class FollowerReadJudge(Judge):
+    """Writes a new key again and again in each range, and at once asks every follower for it."""
+
+    oracle = Oracle.FOLLOWER_READS
+
+    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(order, lab, clients)
+        self._read_count = 0
+        self._breach_count = 0
+        self._first_breach = ""
+
+    async def watch(self) -> None:
+        await asyncio.gather(*map(self._keep_writing, range(self._order.parts)))
+
+    async def _keep_writing(self, part: int) -> None:
+        # No key is written twice, so a write with an unknown outcome cannot hide a later one.
+        for number in itertools.count():
+            await self._write_and_read(format_prefix(part, self._order.run) + b"follower.%d" % number, b"%d" % number)
+            await asyncio.sleep(PERIOD_S)
+
+    async def _write_and_read(self, key: bytes, value: bytes) -> None:
+        client = self._clients.raw
+        write = await client.put(key, value)
+        if write.ending is not Ending.DONE:
+            return
+        for read in await asyncio.gather(*(client.read_replica(key, store) for store in client.list_followers(key))):
+            if read.ending is not Ending.DONE:
+                continue
+            self._read_count += 1
+            if read.found != (value,):
+                self._breach_count += 1
+                self._first_breach = self._first_breach or (
+                    f"a follower read from {read.store} missed the key {key.decode()}, "
+                    f"although {write.store} had acknowledged its write"
+                )
+
+    async def conclude(self) -> OracleResult:
+        reads = pluralize(self._read_count, "read")
+        if not self._breach_count and self._read_count < MIN_TESTED_OPERATIONS:
+            raise PlatformError(f"followers answered {reads}, and {MIN_TESTED_OPERATIONS} are needed")
+        tested = f"{reads} from followers showed the newest write"
+        return OracleResult(self.oracle, self._breach_count, self._first_breach or tested)

@@ -1,0 +1,166 @@
+"""The oracle for replicas: at the end, all voters of a region hold the same data.
+
+Each replica gives its own checksum by a follower read, which waits until it has applied all committed writes. *Ballast*
+is written before the faults and never touched, because a snapshot may lose old rows while new ones arrive (tikv 17258).
+TiKV's own consistency check is not used: it skips raw data, and reports a mismatch by a panic.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from console.boundary.shapes import read_list, read_mapping
+from console.consistency.keys import RETRY_S, format_prefix
+from console.consistency.order import CheckOrder
+from console.faults.lab import Lab, read_loop_time
+from console.faults.pd import admin as pd_admin
+from console.model.consistency import Ending
+from console.model.oracles import Oracle, OracleResult
+from console.model.platform import PlatformError
+from console.model.text import join_words, pluralize
+from console.tikv.raw_client import Checksum, RegionRoute, parse_region
+
+from .judge import Judge, OracleClients
+
+BALLAST_KEYS = 50  # of each range
+BALLAST_BYTES = 200  # of each value
+WRITE_TIMEOUT_S = 30.0
+MAX_REGIONS = 1000
+COMPARE_TIMEOUT_S = 120.0  # for all regions
+MAX_READINGS = 8  # of one range
+CONFIRMING_READINGS = 3
+
+
+@dataclass(slots=True)
+class _Comparison:
+    """The outcome of one pass over all regions."""
+
+    equal_count: int = 0
+    differences: list[str] = field(default_factory=list)
+    left_out_count: int = 0  # regions that were written all the time, did not answer, or were not reached in time
+
+
+class ReplicaJudge(Judge):
+    """Compares the replicas of every region with each other, and those of the ballast with what was written."""
+
+    oracle = Oracle.REPLICAS
+
+    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(order, lab, clients)
+        self._ballast: dict[bytes, Checksum] = {}  # by prefix
+
+    async def prepare(self) -> None:
+        prefixes = [format_prefix(part, self._order.run) + b"ballast." for part in range(self._order.parts)]
+        if not all(await asyncio.gather(*map(self._write_ballast, prefixes))):
+            raise PlatformError(f"the ballast could not be written within {WRITE_TIMEOUT_S:g} s")
+        for prefix in prefixes:
+            checksums = await self._read_agreed(prefix, prefix + b"\xff")
+            if checksums is None or len(set(checksums.values())) > 1:
+                raise PlatformError("the replicas did not agree on the ballast before the faults")
+            self._ballast[prefix] = next(iter(checksums.values()))
+        # An older difference would otherwise be blamed on this run, and on every later one.
+        if differences := (await self._compare_regions()).differences:
+            raise PlatformError(f"already before the faults, {differences[0]}")
+
+    async def _write_ballast(self, prefix: bytes) -> bool:
+        """Return whether all keys were written. A write may be repeated, since its value is always the same."""
+        deadline = read_loop_time() + WRITE_TIMEOUT_S
+        for number in range(BALLAST_KEYS):
+            key = prefix + b"%03d" % number
+            while (await self._clients.raw.put(key, key.ljust(BALLAST_BYTES))).ending is not Ending.DONE:
+                if read_loop_time() > deadline:
+                    return False
+                await asyncio.sleep(RETRY_S)
+        return True
+
+    async def conclude(self) -> OracleResult:
+        regions = await self._compare_regions()
+        differences = [*await self._compare_ballast(), *regions.differences]
+        if differences:
+            return OracleResult(self.oracle, len(differences), differences[0])
+        old_keys = sum(checksum.keys for checksum in self._ballast.values())
+        tested = f"the replicas of {pluralize(regions.equal_count, 'region')} and of {old_keys} old keys are equal"
+        if regions.left_out_count:
+            tested += f"; {pluralize(regions.left_out_count, 'busy or silent region')} could not be compared"
+        return OracleResult(self.oracle, 0, tested)
+
+    async def _compare_ballast(self) -> list[str]:
+        """Return a sentence for each range whose ballast has changed. Raises PlatformError if none can be judged."""
+        differences = []
+        is_complete = True
+        for prefix, written in self._ballast.items():
+            checksums = await self._read_agreed(prefix, prefix + b"\xff")
+            if checksums is None:
+                is_complete = False
+            elif set(checksums.values()) != {written}:
+                differences.append(
+                    f"of {written.keys} keys that were written before the faults, {_describe(checksums)}"
+                )
+        if not is_complete and not differences:
+            raise PlatformError("not every replica of the ballast gave its checksum")
+        return differences
+
+    async def _compare_regions(self) -> _Comparison:
+        """Raises PlatformError."""
+        total = read_mapping(await pd_admin.ask(self._lab, "GET", "/regions/count")).get("count")
+        listed = read_mapping(await pd_admin.ask(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}"))
+        regions = [region for region in map(parse_region, read_list(listed.get("regions"))[:MAX_REGIONS]) if region]
+        comparison = _Comparison()
+        deadline = read_loop_time() + COMPARE_TIMEOUT_S
+        for region in regions:
+            checksums = await self._read_agreed(region.start, region.end) if read_loop_time() < deadline else None
+            if checksums is not None and len(set(checksums.values())) == 1:
+                comparison.equal_count += 1
+            elif checksums is not None:
+                comparison.differences.append(f"the replicas of region {region.id} differ: {_describe(checksums)}")
+        region_count = max(total, len(regions)) if isinstance(total, int) else len(regions)
+        comparison.left_out_count = region_count - comparison.equal_count - len(comparison.differences)
+        return comparison
+
+    async def _read_agreed(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
+        """Return each store's checksum of a range, once that can be believed; None if it never can.
+
+        Equal checksums are believed at once. A write between two answers makes unequal ones, but it also changes the
+        next reading. So a difference is believed only if several readings in a row are exactly the same.
+        """
+        readings: list[dict[str, Checksum] | None] = []
+        for _ in range(MAX_READINGS):
+            reading = await self._read_checksums(start, end)
+            readings.append(reading)
+            is_repeated = readings[-CONFIRMING_READINGS:] == [reading] * CONFIRMING_READINGS
+            if reading is not None and (len(set(reading.values())) == 1 or is_repeated):
+                return reading
+            await asyncio.sleep(RETRY_S)
+        return None
+
+    async def _read_checksums(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
+        """Ask all voters at the same moment; None unless all answer, and one region holds the whole range."""
+        client = self._clients.raw
+        region = await client.read_region(start or b"\0")  # PD's API has no address for the empty key.
+        if region is None or not _covers(region, end):
+            return None
+        results = await asyncio.gather(*(client.read_checksum(region, store, start, end) for store in region.peers))
+        if any(result.ending is not Ending.DONE for result in results):
+            return None
+        return {result.store: result.found[0] for result in results}
+
+
+def _covers(region: RegionRoute, end: bytes) -> bool:
+    """Return whether a region reaches as far as `end`. An empty end is that of all keys."""
+    return not region.end or b"" < end <= region.end
+
+
+def _describe(checksums: dict[str, Checksum]) -> str:
+    """Return `tikv0 and tikv1 hold 50 keys with the checksum 1f0a…; tikv2 holds 49 …`."""
+    stores_by_checksum = defaultdict[Checksum, list[str]](list)
+    for store, checksum in sorted(checksums.items()):
+        stores_by_checksum[checksum].append(store)
+    clauses = []
+    for checksum, stores in stores_by_checksum.items():
+        verb = "holds" if len(stores) == 1 else "hold"
+        clauses.append(
+            f"{join_words(stores)} {verb} {pluralize(checksum.keys, 'key')} with the checksum {checksum.crc:x}"
+        )
+    return "; ".join(clauses)

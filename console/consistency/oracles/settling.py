@@ -1,0 +1,124 @@
+"""The oracle for the end of a run: the cluster settles, and is in no worse order than before the faults."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+
+from console.boundary.shapes import read_mapping
+from console.consistency.order import CheckOrder
+from console.faults.lab import Lab, read_loop_time
+from console.model.oracles import Oracle, OracleResult
+from console.model.platform import PlatformError
+from console.model.text import pluralize
+from console.tikv.pd_answers import AnswerError, reduce_count
+from console.tikv.timestamp_client import convert_to_wall
+
+from .judge import Judge, OracleClients
+
+POLL_S = 1.0
+_TROUBLE_BY_CHECK = {
+    "extra-peer": "a surplus replica",
+    "learner-peer": "a learner",
+    "pending-peer": "a replica that lags behind",
+    "down-peer": "a replica that is down",
+    "miss-peer": "too few replicas",
+}
+# PD moves a leader only if its source, less 5, still leads more than its target, plus 5 (`leaderTolerantSizeRatio`).
+LEADER_TOLERANCE = 10
+# TiKV advances its resolved timestamp every 20 s. One that is much older before the faults is switched off.
+MAX_RESOLVED_AGE_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Order:
+    """PD's account of the order in its cluster at one moment."""
+
+    regions_by_check: dict[str, int]
+    leaders_by_store: dict[str, int]
+    resolved: int  # the lowest resolved timestamp of all stores, up to which stale reads work; 0 if PD has none
+
+    @property
+    def leader_gap(self) -> int:
+        """The difference between the most and the fewest leaders of a store."""
+        return max(self.leaders_by_store.values()) - min(self.leaders_by_store.values())
+
+
+class SettlingJudge(Judge):
+    """Waits until PD lists no more faulty regions than before, leaders are back and the resolved timestamp moves.
+
+    The state before the faults is the measure, since learners of TiFlash or an uneven placement may be intended.
+    """
+
+    oracle = Oracle.SETTLED
+
+    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(order, lab, clients)
+        self._before = _Order({}, {}, 0)
+        self._follows_resolved = False
+
+    async def prepare(self) -> None:
+        self._before = await self._read_order()
+        self._follows_resolved = self._lab.read_wall() - convert_to_wall(self._before.resolved) < MAX_RESOLVED_AGE_S
+
+    async def conclude(self) -> OracleResult:
+        began = read_loop_time()
+        first: _Order | None = None
+        while True:
+            waited_s = (read_loop_time() - began) * self._order.speed
+            is_late = waited_s >= self._order.settle_s
+            try:
+                now = await self._read_order()
+            except PlatformError:
+                if is_late:
+                    raise
+            else:
+                first = first or now
+                troubles = self._list_troubles(now, first)
+                if not troubles:
+                    return OracleResult(self.oracle, 0, self._describe_success(waited_s))
+                if is_late:
+                    return OracleResult(self.oracle, len(troubles), f"after {waited_s:.0f} s, {'; '.join(troubles)}")
+            await asyncio.sleep(POLL_S / self._order.speed)
+
+    def _list_troubles(self, now: _Order, first: _Order) -> list[str]:
+        """Return what has not settled. `first` is the first look after the faults."""
+        troubles = []
+        for check, trouble in _TROUBLE_BY_CHECK.items():
+            count = now.regions_by_check[check]
+            if count > self._before.regions_by_check[check]:
+                troubles.append(f"PD lists {pluralize(count, 'region')} with {trouble}")
+        if now.leader_gap > max(self._before.leader_gap, LEADER_TOLERANCE):
+            counts = now.leaders_by_store
+            fewest = min(counts, key=counts.__getitem__)
+            most = max(counts, key=counts.__getitem__)
+            troubles.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
+        if self._follows_resolved and now.resolved <= first.resolved:
+            troubles.append("the resolved timestamp stands still")
+        return troubles
+
+    def _describe_success(self, waited_s: float) -> str:
+        resolved = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
+        return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved}"
+
+    async def _read_order(self) -> _Order:
+        """Raises PlatformError."""
+        counts = {check: await self._count_regions(check) for check in _TROUBLE_BY_CHECK}
+        stores = await self._lab.pd_queries.list_stores()
+        leaders = {
+            row["component"]: row["leaders"]
+            for row in stores
+            if row["state"] not in ("Offline", "Tombstone") and not row["engine"] and isinstance(row["leaders"], int)
+        }
+        if not leaders:
+            raise PlatformError("PD does not list its stores")
+        answer = await self._lab.pd.ask_any("GET", "/min-resolved-ts")
+        resolved = read_mapping(answer.body).get("min_resolved_ts")
+        return _Order(counts, leaders, resolved if isinstance(resolved, int) else 0)
+
+    async def _count_regions(self, check: str) -> int:
+        answer = await self._lab.pd.ask_any("GET", f"/regions/check/{check}", count_only=True)
+        try:
+            return reduce_count(answer.body)
+        except AnswerError as error:
+            raise PlatformError(f"PD does not count its regions of the kind {check} ({answer.failure})") from error

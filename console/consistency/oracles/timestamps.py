@@ -1,0 +1,90 @@
+"""The oracle for PD's timestamps: each is greater than all that were received before it was asked for.
+
+Every member is asked, since a former leader that goes on answering is the danger (tikv/pd 8836).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NamedTuple
+
+from console.consistency.order import CheckOrder
+from console.faults.lab import Lab
+from console.faults.pd import admin as pd_admin
+from console.model.component import Role
+from console.model.oracles import Oracle, OracleResult
+from console.model.platform import PlatformError
+from console.model.text import join_words, pluralize
+from console.tikv.pd_client import read_cluster_id
+from console.tikv.timestamp_client import convert_to_wall
+
+from .judge import Judge, OracleClients
+
+PERIOD_S = 0.1  # between two requests to a member that answers
+REFUSED_PERIOD_S = 1.0  # A follower writes each refusal to its log.
+
+
+class _Answer(NamedTuple):
+    """A timestamp, and the member that gave it."""
+
+    timestamp: int
+    member: str
+
+
+class TimestampJudge(Judge):
+    """Asks all members for timestamps at the same time, and holds each answer against the earlier ones."""
+
+    oracle = Oracle.TIMESTAMPS
+
+    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(order, lab, clients)
+        self._cluster_id = 0
+        self._members: list[str] = []
+        self._highest = _Answer(0, "")
+        self._answer_count = 0
+        self._answering: set[str] = set()
+        self._breach_count = 0
+        self._first_breach = ""
+        self._last_failure = "no member is known"
+
+    async def prepare(self) -> None:
+        cluster_id = read_cluster_id(await pd_admin.ask(self._lab, "GET", "/members"))
+        if not cluster_id.isdecimal() or int(cluster_id) >= 2**64:
+            raise PlatformError("PD does not tell the id of its cluster")
+        self._cluster_id = int(cluster_id)
+        self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
+
+    async def watch(self) -> None:
+        await asyncio.gather(*map(self._keep_asking, self._members))
+
+    async def _keep_asking(self, member: str) -> None:
+        while True:
+            # Answers that arrive while this request is on its way are concurrent with it, and may be greater.
+            earlier = self._highest
+            try:
+                timestamp = await self._clients.timestamps.fetch_timestamp(member, self._cluster_id)
+            except PlatformError as error:
+                self._last_failure = str(error)
+                await asyncio.sleep(REFUSED_PERIOD_S)
+            else:
+                self._add_answer(_Answer(timestamp, member), earlier)
+                await asyncio.sleep(PERIOD_S)
+
+    def _add_answer(self, answer: _Answer, earlier: _Answer) -> None:
+        self._answer_count += 1
+        self._answering.add(answer.member)
+        self._highest = max(self._highest, answer)
+        if answer.timestamp > earlier.timestamp:
+            return
+        self._breach_count += 1
+        back_s = convert_to_wall(earlier.timestamp) - convert_to_wall(answer.timestamp)
+        self._first_breach = self._first_breach or (
+            f"{answer.member} gave the timestamp {answer.timestamp} after {earlier.member} had given "
+            f"{earlier.timestamp}, which is {back_s:.3f} s later"
+        )
+
+    async def conclude(self) -> OracleResult:
+        if not self._answer_count:
+            raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
+        tested = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._answering))} rose in order"
+        return OracleResult(self.oracle, self._breach_count, self._first_breach or tested)

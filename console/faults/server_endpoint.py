@@ -1,0 +1,28 @@
+"""The place at which the console's own clients reach a store or a PD member of a lab."""
+
+from __future__ import annotations
+
+from console.model.platform import PlatformError
+from console.observe.instance_facts import InstanceFacts
+from console.tikv.address import PD_PORT, STORE_PORT
+from console.tikv.command_line import find_bound_port
+from console.tikv.grpc_channel import Endpoint
+
+from .lab import Lab
+from .pd_queries import MEMBERS_CACHE_S
+
+
+async def open_store_endpoint(lab: Lab, instance: InstanceFacts, address: str) -> Endpoint:
+    """Return the endpoint of a store that advertises `address`. Raises PlatformError."""
+    host, port = await lab.open_port(instance, find_bound_port(instance.command, "--addr") or STORE_PORT)
+    return Endpoint(instance.service, host, port, (address, instance.service, instance.name))
+
+
+async def open_member_endpoint(lab: Lab, member: str) -> Endpoint:
+    """Return the endpoint of a PD member. Raises PlatformError."""
+    instances = await lab.ask_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
+    instance = next((each for each in instances if each.service == member and each.running), None)
+    if instance is None:
+        raise PlatformError(f"{member} does not run")
+    host, port = await lab.open_port(instance, int(PD_PORT.removesuffix("/tcp")))
+    return Endpoint(member, host, port, (*instance.addresses, instance.service, instance.name))

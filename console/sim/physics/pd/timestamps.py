@@ -1,0 +1,47 @@
+"""PD's timestamps: those that its leader hands out, and the lowest resolved one of the stores."""
+
+from __future__ import annotations
+
+from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
+from console.sim.physics.store.raft import Raft
+
+from .election import Elections
+from .member import PdMember
+
+LOGICAL_BITS = 18
+RESOLVED_PERIOD_S = 20.0  # resolved-ts.advance-ts-interval
+FALLBACK_S = 30.0  # timestamp-fallback: longer than an election
+
+
+class Timestamps:
+    """The allocator of timestamps. A new leader goes on above all that its predecessors gave, as etcd holds that."""
+
+    def __init__(self, kernel: SimKernel, elections: Elections, raft: Raft) -> None:
+        self._kernel = kernel
+        self._elections = elections
+        self._raft = raft
+        self._highest = 0
+        self._lag_s = 0.0
+        elections.on_leader.append(self._handle_new_leader)
+
+    def allocate(self, member: PdMember) -> int | None:
+        """Return a new timestamp; None if the member does not lead."""
+        if self._elections.serving_leader is not member:
+            return None
+        self._highest = max(self._highest + 1, self._convert(self._kernel.now - self._lag_s))
+        return self._highest
+
+    def find_resolved(self) -> int:
+        """Return the lowest resolved timestamp, which stands still while a region cannot commit."""
+        lost = (region.lost_at for region in self._raft.regions.values() if not region.healthy)
+        until = min(lost, default=self._kernel.now)
+        return self._convert(until - until % RESOLVED_PERIOD_S)
+
+    def _convert(self, t: float) -> int:
+        wall = self._kernel.get_wall_time() - (self._kernel.now - t)
+        return round(wall * 1000) << LOGICAL_BITS
+
+    def _handle_new_leader(self, _member: PdMember) -> None:
+        if self._kernel.spec.bug is PlantedBug.TIMESTAMP_FALLBACK and self._highest:
+            self._highest = 0
+            self._lag_s += FALLBACK_S

@@ -1,0 +1,58 @@
+"""The gRPC connections of the console's own clients to stores and PD members."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from google.protobuf.message import DecodeError
+from grpclib.client import Channel
+from grpclib.config import Configuration
+from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
+from h2.exceptions import H2Error
+
+from .address import join_address
+from .tls import TlsAccess
+
+CALL_ERRORS = (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError)  # with TimeoutError
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """The place where this machine reaches a server."""
+
+    component: str
+    host: str
+    port: int
+    names: tuple[str, ...]  # those that its certificate may have instead
+
+
+async def open_channel(end: Endpoint, tls: TlsAccess) -> Channel:
+    """Return a connected channel. Raises OSError.
+
+    Args:
+        tls: With a context that no HTTP client uses, since it is set to HTTP/2.
+    """
+    if tls.context is not None:
+        tls.context.set_alpn_protocols(["h2"])
+    url = f"https://{join_address(end.host, end.port)}"
+    tls.add_names(url, end.names)
+    return await tls.connect_by_name(url, partial(_connect, end, tls))
+
+
+async def _connect(end: Endpoint, tls: TlsAccess, name: str) -> Channel:
+    config = Configuration(ssl_target_name_override=name if tls.context else None)
+    channel = Channel(end.host, end.port, ssl=tls.context, config=config)
+    try:
+        await channel.__connect__()
+    except BaseException:
+        channel.close()
+        raise
+    return channel
+
+
+def describe_call_error(error: Exception) -> str:
+    """Return one of `CALL_ERRORS` in a few words."""
+    if isinstance(error, TimeoutError):
+        return "no answer in time"
+    return (str(error) or type(error).__name__)[:200]

@@ -1,0 +1,72 @@
+"""A client of PD's timestamps: the call `pdpb.PD/Tso` of pingcap/kvproto, sent to a chosen member."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from grpclib.client import Channel, StreamStreamMethod
+from grpclib.exceptions import GRPCError
+
+from console.boundary.protobuf import build_messages
+from console.model.platform import PlatformError
+
+from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel
+from .tls import NO_TLS, TlsAccess
+
+DEADLINE_S = 3.0
+LOGICAL_BITS = 18  # A timestamp has Unix milliseconds above a counter of so many bits.
+_MESSAGES = build_messages(
+    {
+        "Error": "1 type uint64, 2 message string",
+        "RequestHeader": "1 cluster_id uint64",
+        "ResponseHeader": "2 error Error",
+        "Timestamp": "1 physical uint64, 2 logical uint64",
+        "TsoRequest": "1 header RequestHeader, 2 count uint64",
+        "TsoResponse": "1 header ResponseHeader, 3 timestamp Timestamp",
+    }
+)
+
+
+def convert_to_wall(timestamp: int) -> float:
+    """Return the time in a timestamp, in Unix seconds."""
+    return (timestamp >> LOGICAL_BITS) / 1000
+
+
+class TimestampClient:
+    """Asks PD members for timestamps, whether or not they lead. One member is asked by one caller at a time.
+
+    Args:
+        find_endpoint: Returns the endpoint of a member by its component, or raises PlatformError.
+        tls: With a context that only this client uses.
+    """
+
+    def __init__(self, find_endpoint: Callable[[str], Awaitable[Endpoint]], tls: TlsAccess = NO_TLS) -> None:
+        self._find_endpoint = find_endpoint
+        self._tls = tls
+        self._channels: dict[str, Channel] = {}
+
+    async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
+        """Return a new timestamp of this member. Raises PlatformError, as when the member does not lead."""
+        request = _MESSAGES["TsoRequest"](header={"cluster_id": cluster_id}, count=1)
+        try:
+            async with asyncio.timeout(DEADLINE_S):
+                if member not in self._channels:
+                    self._channels[member] = await open_channel(await self._find_endpoint(member), self._tls)
+                call = StreamStreamMethod(
+                    self._channels[member], "/pdpb.PD/Tso", type(request), _MESSAGES["TsoResponse"]
+                )
+                answers = await call([request])
+        except CALL_ERRORS as error:
+            if not isinstance(error, GRPCError) and member in self._channels:
+                self._channels.pop(member).close()  # The member may come back at another port.
+            raise PlatformError(f"{member}: {describe_call_error(error)}") from error
+        if not answers or answers[0].header.error.type or not answers[0].HasField("timestamp"):
+            raise PlatformError(f"{member}: its answer has no timestamp")
+        timestamp = answers[0].timestamp
+        return int((timestamp.physical << LOGICAL_BITS) + timestamp.logical)
+
+    def close(self) -> None:
+        """Close all connections."""
+        while self._channels:
+            self._channels.popitem()[1].close()

@@ -1,0 +1,132 @@
+"""Test the oracles in virtual time: each finds its planted bug, and no other alarm is raised."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from console.consistency import recorder
+from console.consistency.order import CONCLUDE_LINE, build_order
+from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
+from console.demo.tape.world_lab import WorldLab
+from console.demo.tape.world_recorder import WorldRecorder
+from console.faults.fault_catalogue import FAULTS
+from console.model.consistency import CheckPhase, CheckState, Verdict
+from console.model.oracles import Oracle
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.settings import Settings
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
+from console.sim.physics.world import World
+from console.sim.server import SimServer
+from console.storage import Database
+from console.tikv.grpc_channel import Endpoint
+from console.tikv.timestamp_client import TimestampClient
+from tests.marks import parametrize_first_quick
+
+from .test_recorder import FAULT_S, TARGETS_BY_ACT, keep_advancing
+
+Check = Callable[..., CheckState]
+
+
+@pytest.fixture
+def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+    """Return a function that plays one fault under a slow check with all oracles."""
+    monkeypatch.setattr(recorder, "BEAT_S", 10 * recorder.BEAT_S)
+
+    async def play(act: str, target: str, spec: ClusterSpec, *, reverts: bool, concludes: bool) -> CheckState:
+        world = World(spec)
+        world.advance(SETTLE_S)
+        lab = WorldLab(world, LoopClock(spec.epoch + SETTLE_S))
+        db = Database.open_in_memory(tmp_path)
+        ticking = asyncio.create_task(keep_advancing(lab))
+        order = build_order(lab, db.path, Settings(), "run", spec.stores)
+        running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90))
+        states = running.follow_states()
+        while (await anext(states)).judgement.checked < 20:
+            continue
+        names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(act, ("tikv1",))
+        revert = ACT_BY_NAME[act](lab.advance_world(), [world.find_container(name) for name in names], 1.0)
+        await asyncio.sleep(FAULT_S)
+        if reverts:
+            revert()
+        await asyncio.sleep(2)
+        if concludes:
+            running.send_line(CONCLUDE_LINE)
+        running.stop()
+        last = [state async for state in states][-1]
+        ticking.cancel()
+        await db.close()
+        assert (last.phase, last.trouble, world.raw.committed) == (CheckPhase.ENDED, "", {})
+        return last
+
+    def run(act: str, target: str = "", *, reverts: bool = True, concludes: bool = True, **spec: object) -> CheckState:
+        return run_in_virtual_time(play(act, target, ClusterSpec(**spec), reverts=reverts, concludes=concludes))
+
+    return run
+
+
+@parametrize_first_quick("act", ["kill", *sorted((ACT_BY_NAME.keys() & FAULTS) - {"kill"})])
+def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
+    results = check(act).oracles
+    assert {result.oracle: result.breaches for result in results} == dict.fromkeys(Oracle, 0), results
+
+
+def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
+    result = check(FaultWord.KILL, "pd-leader").oracles[0]
+    assert result.breaches == 0
+    assert " and pd" in result.message
+
+
+@pytest.mark.parametrize(
+    ("bug", "target", "oracle", "words"),
+    [
+        (PlantedBug.LOST_ROW, "tikv1", Oracle.REPLICAS, "hold 50 keys with the checksum"),
+        (PlantedBug.STALE_FOLLOWER, "tikv1", Oracle.FOLLOWER_READS, "had acknowledged its write"),
+        (PlantedBug.TIMESTAMP_FALLBACK, "pd-leader", Oracle.TIMESTAMPS, "had given"),
+        (PlantedBug.LEADERS_STAY_AWAY, "tikv1", Oracle.SETTLED, "after 90 s, tikv1 leads"),
+    ],
+)
+def test_a_planted_bug_is_found_by_its_oracle_alone(
+    check: Check, bug: PlantedBug, target: str, oracle: Oracle, words: str
+) -> None:
+    state = check(FaultWord.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
+    (found,) = (result for result in state.oracles if result.breaches != 0)
+    assert (found.oracle, bool(found.breaches)) == (oracle, True)
+    assert words in found.message
+    assert state.judgement.verdict is Verdict.VALID
+
+
+def test_a_store_that_stays_away_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
+    results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
+    assert "regions with a replica that lags behind" in results[Oracle.SETTLED].message
+    assert results[Oracle.REPLICAS].breaches is None
+
+
+def test_a_check_whose_console_has_died_removes_its_keys_without_waiting_for_the_oracles(check: Check) -> None:
+    assert check("nothing", concludes=False).oracles == ()
+
+
+async def test_only_the_leader_gives_timestamps_over_the_wire_beside_its_http() -> None:
+    with SimServer(seed=3, warmup=30.0) as server:
+        pd = server.call(lambda world: world.pd)
+        members = pd.members
+        leader = pd.elections.leader
+        follower = min(members.keys() - {leader})
+
+        async def find_endpoint(member: str) -> Endpoint:
+            return Endpoint(member, "127.0.0.1", members[member].container.ports[2379], ())
+
+        client = TimestampClient(find_endpoint)
+        cluster_id = pd.id
+        try:
+            assert await client.fetch_timestamp(leader, cluster_id) < await client.fetch_timestamp(leader, cluster_id)
+            with pytest.raises(PlatformError, match="not leader"):
+                await client.fetch_timestamp(follower, cluster_id)
+        finally:
+            client.close()
