@@ -22,9 +22,10 @@ from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run
+from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
 from console.model.text import clean_line
+from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.session.options import Options
 from console.settings import get_state_dir
@@ -214,7 +215,8 @@ async def _execute_runs(
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
                 await audit_refusal(session, chosen_experiment, refusal)
                 return done, f"{refusal.code}: {refusal.reason}"
-            ended = await run_experiment(session, chosen_experiment, options.home, db, print_step)
+            first_id = done[0].id if done else ""
+            ended = await run_experiment(session, chosen_experiment, options.home, db, print_step, repeats=first_id)
             done.append(ended)
             stored_run = await find_run(db, ended.id)
             assert stored_run is not None, "a run that has ended is stored"
@@ -245,6 +247,8 @@ def _print_result(run: Run, home: Path) -> None:
     if run.exit_code != ExitCode.OK and run.experiment.on_call:
         click.echo(f"on call: {clean_line(run.experiment.on_call, 200)}")
     click.echo(f"report: {home / 'experiments' / run.id / 'report.md'}")
+    if run.status is Status.REJECTED:
+        click.echo(f"for TiKV's maintainers: {home / 'experiments' / run.id / ARCHIVE_NAME}")
 
 
 def _print_variance(done: Sequence[Run]) -> None:

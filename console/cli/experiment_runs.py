@@ -22,18 +22,30 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
 @click.command()
 @click.argument("first", metavar="RUN")
 @click.argument("second", metavar="RUN")
+@click.option("--all", "with_details", is_flag=True, help="Print every figure, also those that do not differ.")
+@click.option(
+    "--fail-if-worse",
+    is_flag=True,
+    help="Exit with 1 if the second RUN is worse than the first, and with 6 if that cannot be judged.",
+)
 @click.option("--json", "as_json", is_flag=True, help="A JSON object.")
-def compare(first: str, second: str, as_json: bool) -> int:
-    """Print two runs side by side (Markdown): results, times, behaviour, criteria, and what differs."""
+def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as_json: bool) -> int:
+    """Compare two runs, as before and after an upgrade: versions, outage, recovery, and what really differs.
+
+    A RUN stands for all runs of its `--repeat`; join other runs by commas. Figures are judged from three runs a side
+    on, and only beyond the noise among those. The earlier run comes first, except with --fail-if-worse.
+    """
     try:
-        comparison = run_async(query_database(lambda db: Reports(db).compare(first, second)))
+        comparison = run_async(query_database(lambda db: Reports(db).compare(first, second, keeps_order=fail_if_worse)))
     except UnavailableError as error:
         raise CommandError(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
     if as_json:
         emit_json(dataclasses.asdict(comparison))
     else:
-        click.echo(to_markdown(comparison), nl=False)
-    return ExitCode.OK
+        click.echo(to_markdown(comparison, with_details=with_details), nl=False)
+    if not fail_if_worse:
+        return ExitCode.OK
+    return {False: ExitCode.OK, True: ExitCode.CHECK_FAILED, None: ExitCode.NOT_RUN}[comparison.is_worse]
 
 
 @click.command()

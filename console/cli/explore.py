@@ -11,10 +11,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.experiments.chaoslib_journal import build_journal
+from console.experiments.schedule_file import describe_schedule
 from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
-from console.model.experiment import Run, shorten_status
+from console.model.experiment import Run, Status, shorten_status
+from console.model.oracles import Oracle
 from console.model.text import clean_line, pluralize
+from console.reports.finding_archive import ARCHIVE_NAME
 from console.session.options import Options
 from console.storage import StorageError
 
@@ -34,8 +37,9 @@ from .common import (
 from .history_record import raw_option
 
 if TYPE_CHECKING:
-    from console.experiments.runs.exploration import Exploration
+    from console.experiments.runs.exploration import ExplorationPlan, ExplorationResult
 
+NO_ORACLE = "none"
 # The faults that move leaders or regions, or hold messages back. None fills a disk or changes data.
 EXPLORED_KINDS = (
     "kill", "stop", "pause", "restart", "partition", "isolate-peers", "isolate-pd", "one-way", "cut-between",
@@ -53,14 +57,24 @@ EXPLORED_KINDS = (
 @click.option("--budget", metavar="CAMPAIGN", help="Keep to the budget of this campaign too.")
 @click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="Copy a schedule that fails here.")
 @raw_option
+@click.option(
+    "--oracle",
+    "oracles",
+    type=click.Choice([*map(str, Oracle), NO_ORACLE]),
+    metavar="NAME",
+    multiple=True,
+    help=f"Only these oracles: {', '.join(Oracle)}, or {NO_ORACLE}.",
+)
+@click.option("--no-shrink", is_flag=True, help="Save a round that fails as it is, and start no crashed server.")
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; a round then fails.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object.")
 def explore(
     seconds: float, kinds: tuple[str, ...], budget: str | None, out: Path | None, as_json: bool, **given: Any
 ) -> int:
-    """Play random faults, one at a time, while the consistency check runs; save a schedule that fails as an experiment.
+    """Play random faults above PD's shuffling and merging, under the consistency check and its oracles.
 
-    --seed repeats the schedule. Regions that random-merge has merged stay merged.
+    A round that fails is cut down to the fewest faults that still fail, and saved as an experiment. That takes time
+    beyond --for. --seed repeats the schedule. Regions that random-merge has merged stay merged.
 
     Exit 0 nothing was found, 1 a round was rejected, 3 refused, 4 rollback not COMPLETE, 6 nothing could be tested.
 
@@ -69,36 +83,66 @@ def explore(
       chaos-console experiment explore --for 10m --seed 7
       chaos-console experiment explore --fault kill --fault pause --out found.yaml
     """
-    from console.experiments.runs.exploration import FOUND_CODES, Exploration
+    from console.experiments.runs.exploration import ExplorationPlan
 
     if out is not None and (out.exists() or not out.parent.is_dir()):
         raise CommandError(f"--out {out}: expected a new file in a folder that exists", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
-    limits = replace(limits, time_s=min(seconds, limits.time_s or seconds))
-    given["seed"] = random.randrange(1_000_000) if given["seed"] is None else given["seed"]
-    exploration = Exploration(given["seed"], limits, kinds or EXPLORED_KINDS, given.pop("stale_reads"))
+    if given["seed"] is None:
+        given["seed"] = random.randrange(1_000_000)
+    oracles = given.pop("oracles")
+    plan = ExplorationPlan(
+        seed=given["seed"],
+        budget=replace(limits, time_s=min(seconds, limits.time_s or seconds)),
+        kinds=kinds or EXPLORED_KINDS,
+        oracles=[oracle for oracle in Oracle if oracle in oracles] if oracles else None,
+        stale_reads=given.pop("stale_reads"),
+        shrinks=not given.pop("no_shrink"),
+    )
     is_raw = given.pop("is_raw")
     options = build_options(**given, own=True)
     if options.pd:
         raise CommandError("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
     options.settings.safety.raw |= is_raw
-    run_async(_play_rounds(options, exploration, as_json))
-    code = exploration.exit_code
-    runs = exploration.runs
-    saved = runs[-1].experiment.source if code in FOUND_CODES else None
-    saved = str(shutil.copyfile(saved, out)) if saved and out else saved
+    result = run_async(_play_rounds(options, plan, as_json))
+    saved = result.finding.experiment.source if result.finding else None
+    if saved and out:
+        saved = str(shutil.copyfile(saved, out))
+    archive = _find_archive(result, options.home)
     if as_json:
-        facts = {"seed": exploration.seed, "ended": exploration.ended, "saved": saved, "exit_code": code}
-        emit_json(facts | {"spent": asdict(exploration.spent), "rounds": [build_journal(run) for run in runs]})
+        facts = {"seed": plan.seed, "ended": result.ended, "saved": saved, "archive": archive}
+        facts |= {"exit_code": result.exit_code, "spent": asdict(result.spent)}
+        runs = {"rounds": list(map(build_journal, result.rounds)), "tries": list(map(build_journal, result.tries))}
+        emit_json(facts | runs | {"shrinking_ended": result.shrinking_ended})
     else:
-        rounds = f"{pluralize(len(runs), 'round')}, {sum(run.exit_code == ExitCode.OK for run in runs)} confirmed"
-        click.echo(f"seed {exploration.seed}: {rounds}; {clean_line(exploration.ended, 500)}")
-        click.echo(f"repeat it: chaos-console experiment run {saved}\n" if saved else "", nl=False)
-    return code
+        _print_result(plan.seed, result, saved, archive)
+    return result.exit_code
 
 
-async def _play_rounds(options: Options, exploration: Exploration, quiet: bool) -> None:
+def _find_archive(result: ExplorationResult, home: Path) -> str | None:
+    if result.finding is None or result.finding.status is not Status.REJECTED:
+        return None
+    return str(home / "experiments" / result.finding.id / ARCHIVE_NAME)
+
+
+def _print_result(seed: int, result: ExplorationResult, saved: str | None, archive: str | None) -> None:
+    confirmed = sum(run.exit_code == ExitCode.OK for run in result.rounds)
+    rounds = f"{pluralize(len(result.rounds), 'round')}, {confirmed} confirmed"
+    click.echo(f"seed {seed}: {rounds}; {clean_line(result.ended, 500)}")
+    if result.tries:
+        click.echo(f"the fewest faults that failed: {clean_line(describe_schedule(result.finding_schedule), 500)}")
+    if result.shrinking_ended:
+        click.echo(f"fewer faults may be enough; {clean_line(result.shrinking_ended, 500)}")
+    if saved:
+        click.echo(f"repeat it: chaos-console experiment run {saved}")
+    if archive:
+        click.echo(f"for TiKV's maintainers: {archive}")
+
+
+async def _play_rounds(options: Options, plan: ExplorationPlan, quiet: bool) -> ExplorationResult:
     """Raises CommandError."""
+    from console.experiments.runs.exploration import Exploration
+
     async with run_session(options, "the exploration has ended") as session:
 
         def print_step(what: str, detail: str) -> None:
@@ -113,6 +157,6 @@ async def _play_rounds(options: Options, exploration: Exploration, quiet: bool) 
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         try:
-            await exploration.play(session, options.home, print_step, print_run)
+            return await Exploration(plan, session, options.home, print_step, print_run).play()
         except StorageError as error:
             raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error

@@ -169,6 +169,8 @@ def _describe_diagnoses(state: RunState) -> str:
 def _find_refusal_code(state: RunState) -> str:
     if state.crashes:  # the guard refuses further faults once a server is down
         return ""
+    if state.began is not None and state.check is not None and any(result.breaches for result in state.check.oracles):
+        return ""
     if state.refusal is not None and state.refusal.code != "NOT_APPLIED":
         return state.refusal.code
     return "NOT_STEADY" if state.steady_before is False else ""
@@ -181,6 +183,9 @@ def _judge_status(
         return Status.REJECTED, f"consistency was violated: {state.check.judgement.reason.removesuffix('.')}"
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
+    oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
+    if breach := next((v for v in oracle_verdicts if v.passed is False), None):
+        return Status.REJECTED, f"{breach.criterion} did not hold: {breach.meaning}"
     if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
         return Status.FAILED, "; ".join(failures)
     rejected = _find_rejection(state, verdicts)
@@ -188,7 +193,8 @@ def _judge_status(
         return Status.REJECTED, rejected
     unknown = [v for v in verdicts if v.passed is None]
     if unknown:
-        return Status.FAILED, f"{unknown[0].criterion} could not be measured"
+        reason = f": {unknown[0].meaning}" if unknown[0] in oracle_verdicts else ""
+        return Status.FAILED, f"{unknown[0].criterion} could not be measured{reason}"
     failed_gates = [g for g in gates if g.mandatory and not g.passed]
     if failed_gates:
         return Status.FAILED, f"gate {failed_gates[0].name}: {failed_gates[0].message}"

@@ -82,6 +82,8 @@ def _build_facts(run: Run) -> RunFacts:
         "hypothesis": run.experiment.hypothesis,
         "unexpected": list(run.unexpected),
         "how": run.how,
+        "versions": dict(run.versions),
+        "repeats": run.repeats,
         "loads": [asdict(load) for load in run.loads],
         "stores": [
             {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}

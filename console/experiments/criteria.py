@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import statistics
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from console.model import measures
@@ -13,6 +13,7 @@ from console.model.cluster import Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
 from console.model.incident import Incident
+from console.model.oracles import Oracle, OracleResult
 from console.model.region_health import MoveSeries, hash_placement
 
 from .run_conditions import describe_bad_sight
@@ -97,6 +98,7 @@ class CriterionMetric:
     list_decisive: Callable[[RunMeasures], Sequence[Sample]] | None = None
     # For the worst that a client felt, its value if the console's own reads stalled for so many seconds.
     read_stall: Callable[[float], float] | None = None
+    explain: Callable[[RunMeasures], str] | None = None  # says what was found in this run, in place of `help`
 
 
 def _list_injected_samples(m: RunMeasures) -> list[Sample]:
@@ -202,6 +204,25 @@ def _count_violations(m: RunMeasures) -> float | None:
     return None if m.check is None else {Verdict.VALID: 0.0, Verdict.VIOLATED: 1.0}.get(m.check.judgement.verdict)
 
 
+_HELP_BY_ORACLE = {
+    Oracle.REPLICAS: "key ranges whose replicas differ at the end",
+    Oracle.SETTLED: "ways in which the cluster has not settled at the end",
+    Oracle.TIMESTAMPS: "timestamps of PD that were not above an earlier one",
+    Oracle.FOLLOWER_READS: "reads from followers that missed an acknowledged write",
+}
+
+
+def _build_oracle_metric(oracle: Oracle) -> CriterionMetric:
+    def find_result(m: RunMeasures) -> OracleResult:
+        results = m.check.oracles if m.check is not None else ()
+        unknown = OracleResult(oracle, None, _HELP_BY_ORACLE[oracle])
+        return next((result for result in results if result.oracle is oracle), unknown)
+
+    return CriterionMetric(
+        "", _HELP_BY_ORACLE[oracle], lambda m: find_result(m).breaches, explain=lambda m: find_result(m).message
+    )
+
+
 CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these starts the consistency check
     "violations": CriterionMetric("", "1 if the consistency check found a contradiction", _count_violations),
     "write_gap": CriterionMetric(
@@ -209,6 +230,7 @@ CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these 
         "longest time in which a key range of the consistency check took no write",
         lambda m: None if m.check is None else m.check.longest_gap_s,
     ),
+    **{oracle: _build_oracle_metric(oracle) for oracle in Oracle},
 }
 CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "detection": CriterionMetric("s", "from the injection until the first detection", lambda m: m.detection_s),
@@ -324,14 +346,15 @@ class Criterion:
                 str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), how
             )
         actual = metric.read_value(measures)
+        meaning = metric.explain(measures) if metric.explain else metric.help
         if actual is None:
-            return CriterionVerdict(str(self), "not measured", None, metric.help)
+            return CriterionVerdict(str(self), "not measured", None, meaning)
         passed = _compare(actual, self.op, self.value)
         if passed and metric.read_stall is not None and not is_counted_by_client(measures.samples):
             return CriterionVerdict(str(self), "not measured", None, _NO_CLIENT)
         if passed and (doubt := self._find_doubt(measures)):
             return CriterionVerdict(str(self), "not measured", None, doubt)
-        return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, metric.help)
+        return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
 
     def _find_doubt(self, measures: RunMeasures) -> str:
         """Return why a coverage that passes may be PD's state from before the fault; empty if it can be trusted."""
@@ -386,6 +409,12 @@ def parse_criterion(text: str) -> Criterion:
         return Criterion(metric, match["op"], float(match["value"]))
     except ValueError as error:
         raise CriterionError(f"{text!r}: {match['value']!r} is not a number") from error
+
+
+def list_oracles(texts: Iterable[str]) -> tuple[Oracle, ...]:
+    """Return the oracles that these criteria need. Raises CriterionError."""
+    metrics = {parse_criterion(text).metric for text in texts}
+    return tuple(oracle for oracle in Oracle if oracle in metrics)
 
 
 def _compare(actual: float | str, op: str, limit: float | str) -> bool:

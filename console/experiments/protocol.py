@@ -9,10 +9,11 @@ import asyncio
 from collections.abc import Callable
 
 from console.model import abort_conditions
-from console.model.consistency import CHECKED_COMPONENT, format_counts
+from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
+from console.model.oracles import Oracle
 from console.model.text import pluralize
 from console.observe.supervised_source import run_meanwhile
 
@@ -85,8 +86,7 @@ class Execution:
         if completed and state.began is not None:
             await self._recover()
         if completed and state.check is not None:  # otherwise it ends with the session
-            state.check = await self._context.stop_check() or state.check
-            self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
+            await self._stop_check(state.check)
         if completed:
             await self._note_crashes()
         ended = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
@@ -94,6 +94,15 @@ class Execution:
             await self._context.apply_controls("experiment", "after", state=ended)
         except RuntimeError as error:
             state.minor_failures.append(f"controls after the experiment: {error}")
+
+    async def _stop_check(self, running: CheckState) -> None:
+        state = self.state
+        if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
+            self._add_mark("waiting", f"the cluster has {state.experiment.recovery_s:g} s to settle")
+        state.check = await self._context.stop_check() or running
+        self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
+        for result in state.check.oracles:
+            self._add_mark("not checked" if result.breaches is None else "checked", result.message)
 
     async def _note_crashes(self) -> None:
         """Note the servers that have crashed.

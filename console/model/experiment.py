@@ -397,6 +397,8 @@ class Run:
     outage: str = ""  # the sentence that stands beside the verdict, such as "Nothing was served for 10 s"
     check: CheckState | None = None  # the consistency check, with its verdict on the time of the fault
     crashes: tuple[Crash, ...] = ()  # of servers; any of them rejects the run
+    versions: Mapping[str, str] = field(default_factory=lambda: EMPTY_MAPPING)  # of the servers, by component
+    repeats: str = ""  # the first run of its series, if `--repeat` has made this one after it
 
     @property
     def start(self) -> float:

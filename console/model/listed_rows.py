@@ -38,17 +38,20 @@ class ComparisonRow:
     second: str
     difference: str = ""
     better: bool | None = None  # whether the second run is the better one; None if that cannot be said
+    is_detail: bool = False  # it is shown only on request, because it tells no real difference
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A comparison of two runs."""
+    """A comparison of two series of runs, each named by its first run."""
 
     first: ReportEntry
     second: ReportEntry
     rows: tuple[ComparisonRow, ...]
     # Throughput of each in operations/s, a value per sample (None: unmeasured).
     series: tuple[tuple[float | None, ...], tuple[float | None, ...]] = ((), ())
+    verdict: str = ""
+    is_worse: bool | None = None  # whether the second is worse in anything; None if that cannot be judged
 
 
 class FoundIn(StrEnum):

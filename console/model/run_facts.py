@@ -70,6 +70,8 @@ class RunFacts(TypedDict, total=False):
     hypothesis: str
     unexpected: list[str]
     how: str  # the version and the seed of the console that ran it
+    versions: dict[str, str]  # of the servers, by component
+    repeats: str  # the id of the first run of its series; empty in that run itself
     loads: list[Mapping[str, Any]]  # the steps of a ramp
     stores: list[Mapping[str, Any]]  # each store before and under the fault
     connections: list[Mapping[str, Any]]  # the errors of connections

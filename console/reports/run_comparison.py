@@ -1,43 +1,74 @@
-"""Compares two runs: results, times, behaviour and criteria."""
+"""Compares two series of runs, as before and after an upgrade. A difference counts only beyond their own noise."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Literal
+import statistics
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 
-from console.model.experiment import shorten_status
+from console.model.experiment import Status, shorten_status
+from console.model.fault import Outcome
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
-from console.model.run_facts import PHASES, CriterionFacts, RunFacts
-from console.model.text import clean_line, escape_markdown_cell, format_table_head, format_utc
+from console.model.run_facts import PHASES, RunFacts
+from console.model.text import clean_line, escape_markdown_cell, format_table_head, format_utc, join_words
 from console.storage.runs import StoredRun
 
-_STATUS_ORDER = ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")
-_ROLLBACK_ORDER = ("COMPLETE", "PARTIAL", "FAILED")
-NOISE_SHARE = 0.05  # medians that differ by a smaller share count as equal
+MIN_RUNS = 3  # on each side, before their noise is known
+SAMPLE_PERIOD_S = 1.0  # A time of a run is known no better.
+NOISE_SHARE = 0.05  # of any other figure, however well it repeats
 _PASS_WORDS = {True: "PASS", False: "FAIL", None: "?"}
 _MORE_IS_BETTER = {"throughput": True, "latency": False, "errors": False, "coverage": True}
+Series = Sequence[StoredRun]
 
 
-def compare_runs(first: StoredRun, second: StoredRun) -> Comparison:
-    """Compare everything that both runs have. The difference is the second minus the first."""
-    one = first.facts
-    two = second.facts
+@dataclass(frozen=True, slots=True)
+class _Figure:
+    """A number that every run may have."""
+
+    name: str
+    read: Callable[[StoredRun], float | None]
+    unit: str = ""
+    more_is_better: bool | None = None  # None if it is not judged
+    is_headline: bool = False
+
+
+def compare_runs(first: Series, second: Series) -> Comparison:
+    """Compare everything that both series have. The difference is the second minus the first."""
+    sides = (first, second)
+    is_noise_known = min(map(len, sides)) >= MIN_RUNS
+    texts = partial(_compare_texts, first, second)
     rows = [
-        _compare_texts("began", format_utc(first.began_wall), format_utc(second.began_wall)),
-        _compare_texts("experiment", first.experiment, second.experiment),
-        _compare_ranks("status", first.status, second.status, _STATUS_ORDER),
-        _compare_ranks("rollback", first.rollback, second.rollback, _ROLLBACK_ORDER),
-        _compare_texts("cluster", f"{first.mode} {first.project}", f"{second.mode} {second.project}"),
-        _compare_texts("targets allowed", str(first.max_targets), str(second.max_targets)),
-        _compare_times("time to detect", first.detection_s, second.detection_s),
-        _compare_times("time to recover", first.recovery_s, second.recovery_s),
-        _compare_texts("meant", _format_names(one, "intended"), _format_names(two, "intended")),
-        _compare_texts("deviated", _format_names(one, "deviated"), _format_names(two, "deviated")),
-        *_compare_behaviour(one, two),
-        *_compare_criteria(one, two),
+        texts("experiment", lambda run: run.experiment),
+        texts("versions", _describe_versions),
+        ComparisonRow("runs", str(len(first)), str(len(second))),
+        _compare_outcomes("status", sides, lambda run: shorten_status(run.status), shorten_status(Status.CONFIRMED)),
+        _compare_outcomes("rollback", sides, lambda run: run.rollback, Outcome.COMPLETE),
+        *(_compare_figure(figure, sides, is_noise_known=is_noise_known) for figure in _list_figures(first[0])),
+        *_compare_criteria(sides),
+        ComparisonRow("began", format_utc(first[0].began_wall), format_utc(second[0].began_wall), is_detail=True),
+        texts("cluster", lambda run: f"{run.mode} {run.project}", is_headline=False),
+        texts("targets allowed", lambda run: str(run.max_targets), is_headline=False),
+        texts("meant", lambda run: ", ".join(run.facts.get("intended") or ()), is_headline=False),
+        texts("deviated", lambda run: ", ".join(run.facts.get("deviated") or ()), is_headline=False),
     ]
-    return Comparison(build_entry(first), build_entry(second), tuple(rows), (_read_series(one), _read_series(two)))
+    obstacle = _find_obstacle(first, second)
+    return Comparison(
+        build_entry(first[0]),
+        build_entry(second[0]),
+        tuple(rows),
+        (_read_series(first[0].facts), _read_series(second[0].facts)),
+        verdict=_describe_verdict(rows, obstacle),
+        is_worse=_judge_worse(rows, obstacle),
+    )
+
+
+def is_beyond_noise(first: Sequence[float], second: Sequence[float], resolution: float) -> bool:
+    """Return whether two sets of values are further apart than each is wide, and than they can be measured."""
+    gap = max(min(second) - max(first), min(first) - max(second))
+    return gap > max(max(first) - min(first), max(second) - min(second), resolution)
 
 
 def build_entry(run: StoredRun) -> ReportEntry:
@@ -56,15 +87,44 @@ def build_entry(run: StoredRun) -> ReportEntry:
     )
 
 
-def to_markdown(comparison: Comparison) -> str:
+def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
     """Return the comparison as Markdown."""
-    head = [f"# {comparison.first.id} and {comparison.second.id}", ""]
+    head = [f"# {comparison.first.id} and {comparison.second.id}", "", _escape_cell(comparison.verdict), ""]
     table = format_table_head("", "first", "second", "second minus first")
     rows = [
         f"| {_escape_cell(r.name)} | {_escape_cell(r.first)} | {_escape_cell(r.second)} | {_describe_difference(r)} |"
         for r in comparison.rows
+        if with_details or not r.is_detail
     ]
     return "\n".join([*head, *table, *rows]) + "\n"
+
+
+def _find_obstacle(first: Series, second: Series) -> str:
+    """Return why the figures of the two series cannot be judged; empty if they can."""
+    runs = [*first, *second]
+    if len({run.experiment for run in runs}) > 1:
+        return "these are runs of different experiments"
+    if {run.id for run in first} & {run.id for run in second}:
+        return "both sides have the same runs"
+    if untested := next((run for run in runs if run.status == Status.FAILED), None):
+        return f"the run {untested.id} tested nothing"
+    if min(len(first), len(second)) < MIN_RUNS:
+        return f"their noise is unknown until each side has {MIN_RUNS} runs (`experiment run --repeat {MIN_RUNS}`)"
+    return ""
+
+
+def _judge_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None:
+    return None if obstacle else any(row.better is False for row in rows)
+
+
+def _describe_verdict(rows: Sequence[ComparisonRow], obstacle: str) -> str:
+    if obstacle:
+        return f"The figures are not judged: {obstacle}."
+    sentences = []
+    for word, better in (("worse", False), ("better", True)):
+        if names := [row.name for row in rows if row.better is better]:
+            sentences.append(f"The second is {word} in {join_words(names)}.")
+    return " ".join(sentences) or "Nothing is better or worse beyond the noise of the repeated runs."
 
 
 def _describe_difference(row: ComparisonRow) -> str:
@@ -72,79 +132,111 @@ def _describe_difference(row: ComparisonRow) -> str:
     return f"{_escape_cell(row.difference)}{word}" if row.difference else ""
 
 
-def _compare_texts(name: str, first: str, second: str) -> ComparisonRow:
-    return ComparisonRow(name, clean_line(first, 200), clean_line(second, 200), "" if first == second else "differs")
+def _describe_versions(run: StoredRun) -> str:
+    """Return `TiKV 8.5.7, PD 8.5.7`; empty for a run that was stored without them."""
+    versions = run.facts.get("versions") or {}
+    stores = {effect.get("store") for effect in run.facts.get("stores") or ()}
+    programs = {f"{'TiKV' if name in stores else 'PD'} {version}" for name, version in versions.items()}
+    return ", ".join(sorted(programs, reverse=True))
 
 
-def _compare_ranks(name: str, first: str, second: str, best_first: Sequence[str]) -> ComparisonRow:
-    better = None
-    if first != second and first in best_first and second in best_first:
-        better = best_first.index(second) < best_first.index(first)
-    one, two = (shorten_status(v) for v in (first, second))
-    return ComparisonRow(name, one, two, "" if first == second else "differs", better)
+def _compare_texts(
+    first: Series, second: Series, name: str, read: Callable[[StoredRun], str], *, is_headline: bool = True
+) -> ComparisonRow:
+    one, two = (clean_line("; ".join(dict.fromkeys(map(read, side))), 200) or "—" for side in (first, second))
+    return ComparisonRow(name, one, two, "" if one == two else "differs", is_detail=not is_headline)
 
 
-def _compare_times(name: str, first: float | None, second: float | None) -> ComparisonRow:
-    one, two = (f"{v:.2f} s" if v is not None else "—" for v in (first, second))
-    if first is None or second is None:
-        return ComparisonRow(name, one, two)
-    delta = second - first
-    return ComparisonRow(name, one, two, f"{delta:+.2f} s", None if abs(delta) < 0.05 else delta < 0)
+def _compare_outcomes(name: str, sides: Sequence[Series], read: Callable[[StoredRun], str], good: str) -> ComparisonRow:
+    """Compare words. One side is better if it always has the good one, and the other has not."""
+    one, two = (Counter(map(read, side)) for side in sides)
+    is_first_good = one.keys() == {good}
+    is_second_good = two.keys() == {good}
+    better = None if is_first_good == is_second_good else is_second_good
+    difference = "" if one.keys() == two.keys() else "differs"
+    return ComparisonRow(name, _format_counts(one), _format_counts(two), difference, better)
 
 
-def _format_names(block: RunFacts, key: Literal["intended", "deviated"]) -> str:
-    return ", ".join(str(n) for n in block.get(key) or ()) or "—"
+def _format_counts(counts: Counter[str]) -> str:
+    if len(counts) == 1:
+        return next(iter(counts))
+    return ", ".join(f"{count} {word}" for word, count in counts.most_common())
 
 
-def _compare_behaviour(one: RunFacts, two: RunFacts) -> list[ComparisonRow]:
-    """Compare the medians of each phase; only those during the fault are judged as better or worse."""
-    theirs = {str(b.get("measure")): b for b in two.get("behaviour") or ()}
-    differences = []
-    for mine in one.get("behaviour") or ():
-        name = str(mine.get("measure"))
-        unit = str(mine.get("unit") or "")
-        other = theirs.get(name)
+def _list_figures(run: StoredRun) -> list[_Figure]:
+    figures = [
+        _Figure("longest outage", lambda each: each.outage_s, "s", more_is_better=False, is_headline=True),
+        _Figure("time to recover", lambda each: each.recovery_s, "s", more_is_better=False, is_headline=True),
+        _Figure("time to detect", lambda each: each.detection_s, "s"),  # It is the console's merit, not the cluster's.
+        _Figure("throughput under the fault, of its baseline", _read_kept_share, "%", more_is_better=True),
+    ]
+    for behaviour in run.facts.get("behaviour") or ():
+        measure = str(behaviour.get("measure"))
+        unit = f", {behaviour['unit']}" if behaviour.get("unit") else ""
         for phase in PHASES:
-            a = mine.get(phase)
-            b = None if other is None else other.get(phase)
-            delta = "" if a is None or b is None else format_number(b - a, signed=True)
-            better = None
-            if phase == "fault" and name in _MORE_IS_BETTER and a is not None and b is not None:
-                is_beyond_noise = abs(b - a) > NOISE_SHARE * max(abs(a), abs(b))
-                better = (b > a) is _MORE_IS_BETTER[name] if is_beyond_noise else None
-            label = f"{name} {phase}{f', {unit}' if unit else ''}"
-            differences.append(
-                ComparisonRow(label, format_number(a), format_number(b), "" if a == b else delta, better)
+            # The throughput itself is that of the load, and is judged as a share above.
+            is_judged = phase == "fault" and measure != "throughput"
+            read = partial(_read_behaviour, measure=measure, phase=phase)
+            figures.append(
+                _Figure(f"{measure} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_judged else None)
             )
-    return differences
+    return figures
 
 
-def _compare_criteria(one: RunFacts, two: RunFacts) -> list[ComparisonRow]:
-    theirs = {str(c.get("criterion")): c for c in two.get("criteria") or ()}
-    mine = {str(c.get("criterion")): c for c in one.get("criteria") or ()}
+def _read_behaviour(run: StoredRun, measure: str, phase: str) -> float | None:
+    behaviour: Mapping[str, object] = next(
+        (b for b in run.facts.get("behaviour") or () if b.get("measure") == measure), {}
+    )
+    value = behaviour.get(phase)
+    return value if isinstance(value, (int, float)) else None
+
+
+def _read_kept_share(run: StoredRun) -> float | None:
+    baseline = _read_behaviour(run, "throughput", "baseline")
+    under_fault = _read_behaviour(run, "throughput", "fault")
+    return 100 * under_fault / baseline if baseline and under_fault is not None else None
+
+
+def _compare_figure(figure: _Figure, sides: Sequence[Series], *, is_noise_known: bool) -> ComparisonRow:
+    one, two = ([value for value in map(figure.read, side) if value is not None] for side in sides)
+    cells = [_format_values(values, figure.unit) for values in (one, two)]
+    if not one or not two:
+        return ComparisonRow(figure.name, cells[0], cells[1], is_detail=not figure.is_headline)
+    delta = statistics.median(two) - statistics.median(one)
+    difference = f"{format_number(delta, signed=True)} {figure.unit}".strip() if delta else ""
+    resolution = SAMPLE_PERIOD_S if figure.unit == "s" else NOISE_SHARE * max(map(abs, (*one, *two)))
+    is_measured = is_noise_known and min(len(one), len(two)) >= MIN_RUNS
+    if is_measured and is_beyond_noise(one, two, resolution):
+        better = None if figure.more_is_better is None else (delta > 0) is figure.more_is_better
+        return ComparisonRow(figure.name, cells[0], cells[1], difference, better)
+    if is_measured and difference:
+        difference = "within the noise"
+    return ComparisonRow(figure.name, cells[0], cells[1], difference, is_detail=not figure.is_headline)
+
+
+def _format_values(values: Sequence[float], unit: str) -> str:
+    """Return the median, and the range if there is one."""
+    if not values:
+        return "not measured"
+    median = f"{format_number(statistics.median(values))} {unit}".strip()
+    lowest = format_number(min(values))
+    highest = format_number(max(values))
+    return median if lowest == highest else f"{median} ({lowest} to {highest})"
+
+
+def _compare_criteria(sides: Sequence[Series]) -> list[ComparisonRow]:
+    names = (str(c.get("criterion")) for side in sides for run in side for c in run.facts.get("criteria") or ())
     rows = []
-    for name in [*mine, *(n for n in theirs if n not in mine)]:
-        a = mine.get(name)
-        b = theirs.get(name)
-        both = a is not None and b is not None
-        same = both and a is not None and b is not None and a.get("passed") == b.get("passed")
-        better = b.get("passed") is True if both and not same and b is not None else None
-        rows.append(
-            ComparisonRow(
-                clean_line(name, 100),
-                _format_criterion(a),
-                _format_criterion(b),
-                "" if same or not both else "differs",
-                better,
-            )
-        )
+    for name in dict.fromkeys(names):
+        row = _compare_outcomes(clean_line(name, 100), sides, partial(_read_criterion, name=name), _PASS_WORDS[True])
+        is_in_both = "—" not in (row.first, row.second)
+        rows.append(replace(row, better=row.better if is_in_both else None, is_detail=not row.difference))
     return rows
 
 
-def _format_criterion(criterion: CriterionFacts | None) -> str:
-    if criterion is None:
-        return "—"
-    return f"{_PASS_WORDS[criterion.get('passed')]} {clean_line(str(criterion.get('actual')), 60)}"
+def _read_criterion(run: StoredRun, name: str) -> str:
+    results = (c.get("passed") for c in run.facts.get("criteria") or () if c.get("criterion") == name)
+    return next((_PASS_WORDS[passed] for passed in results), "—")
 
 
 def _read_series(block: RunFacts) -> tuple[float | None, ...]:
@@ -153,4 +245,4 @@ def _read_series(block: RunFacts) -> tuple[float | None, ...]:
 
 
 def _escape_cell(text: str) -> str:
-    return escape_markdown_cell(text, 200)
+    return escape_markdown_cell(text, 400)

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from console.model.consistency import format_counts
-from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, StoreEffect
+from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
 from console.model.text import (
@@ -21,6 +21,8 @@ from console.model.text import (
     format_utc,
     pluralize,
 )
+
+from .finding_archive import ARCHIVE_NAME
 
 MAX_ROWS = 20
 LANE_CELLS = 100
@@ -377,6 +379,7 @@ def _build_files(run: Run) -> list[str]:
         "- `recovery.json`: times and samples of the recovery",
         "- `plot.svg`: throughput and level over the run",
         *(["- `history-register.jsonl`, `history-set.jsonl`: for `history check`"] if run.check else []),
+        *([f"- `{ARCHIVE_NAME}`: the finding, for TiKV's maintainers"] if run.status is Status.REJECTED else []),
         "- `ci.sh`: repeats the run and exits with its result",
         f"- repeat: `{_escape_text(run.rerun_command)}`",
     ]

@@ -78,20 +78,39 @@ class Reports:
         head = [f"# {unended.experiment}", "", f"**{unended.status}**: {unended.why}.", "", "Injected:", ""]
         return _clean_lines("\n".join([*head, *listed, "", *record]))
 
-    async def compare(self, first: str, second: str) -> Comparison:
-        """Compare two runs. Raises UnavailableError."""
+    async def compare(self, first: str, second: str, *, keeps_order: bool = False) -> Comparison:
+        """Compare two sides; unless `keeps_order`, the earlier one comes first. Raises UnavailableError.
+
+        A side is the ids of its runs, joined by commas. One run alone stands for the whole series of its `--repeat`.
+        """
         if self._db is None:
             raise UnavailableError("a record holds no reports")
         from console.reports.run_comparison import compare_runs
 
         try:
-            one = await runs.find_run(self._db, first)
-            two = await runs.find_run(self._db, second)
+            sides = [await _find_side(self._db, names) for names in (first, second)]
+            if sides[0] == sides[1]:  # These are two runs of one series.
+                sides = [await _find_runs(self._db, names) for names in (first, second)]
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        if one is None or two is None:
-            raise UnavailableError(f"no run {clean_line(first if one is None else second, 80)}")
-        return compare_runs(*sorted((one, two), key=lambda r: r.began_wall))  # the earlier run comes first
+        if not keeps_order:
+            sides.sort(key=lambda side: side[0].began_wall)
+        return compare_runs(sides[0], sides[1])
+
+
+async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:
+    named = await _find_runs(db, names)
+    return await runs.list_series(db, named[0]) if len(named) == 1 else named
+
+
+async def _find_runs(db: Database, names: str) -> list[runs.StoredRun]:
+    found = {}
+    for name in names.split(","):
+        run = await runs.find_run(db, name) if name else None
+        if run is None:
+            raise UnavailableError(f"no run {clean_line(name, 80)}")
+        found[run.id] = run
+    return list(found.values())
 
 
 def _clean_lines(text: str) -> tuple[str, ...]:

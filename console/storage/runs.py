@@ -121,6 +121,17 @@ async def find_run(db: Database, run: str) -> StoredRun | None:
     return _parse_run(matching[0]) if matching else None
 
 
+async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:
+    """Return the runs that one `--repeat` has made with this one, oldest first. Raises StorageError."""
+    first_id = run.facts.get("repeats") or run.id
+    rows = await db.fetch_rows(
+        "SELECT * FROM runs WHERE id = ? OR json_extract(journal, '$.\"chaos-console\".repeats') = ?"
+        " ORDER BY began_wall",
+        (first_id, first_id),
+    )
+    return [_parse_run(r) for r in rows]
+
+
 async def is_confirmed(db: Database, experiment: str, max_targets: int) -> bool:
     """Return whether the experiment was confirmed with at most this many targets; dry runs do not count.
 

@@ -31,6 +31,8 @@ from console.model.consistency import (
 )
 from console.model.experiment import Run, Status
 from console.model.fault import Refusal
+from console.model.oracles import Oracle, OracleResult
+from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.result_page import build_page
 from console.reports.results import Results, build_junit
 from console.reports.run_report import build_report
@@ -38,6 +40,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings
 from console.storage import runs
+from tests.reports.test_finding_archive import read_archive
 from tests.unhurried import relax_deadlines
 
 from .test_protocol import FakeWorld, build_experiment, run_experiment
@@ -47,6 +50,9 @@ VALID = Judgement(Verdict.VALID, checked=4812, unknown=7)
 STALE_READ = Operation(3, "read", 41, Ending.DONE, 30.0, 30.1, "r1", "tikv2")
 VIOLATED = Judgement(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
 
+UNEQUAL = (OracleResult(Oracle.REPLICAS, 1, "tikv1 lacks a key"),)
+UNTESTED = (OracleResult(Oracle.REPLICAS, None, "tikv1 is silent"),)
+
 
 @dataclass
 class CheckedWorld(FakeWorld):
@@ -55,6 +61,7 @@ class CheckedWorld(FakeWorld):
     judgement: Judgement = VALID
     rate: int = 100
     no_check: str = ""
+    oracles: tuple[OracleResult, ...] = tuple(OracleResult(oracle, 0, "all is well") for oracle in Oracle)
 
     async def start_check(self) -> CheckState | Refusal:
         self.calls.append("check")
@@ -66,7 +73,9 @@ class CheckedWorld(FakeWorld):
     async def stop_check(self) -> CheckState | None:
         self.calls.append("check ended")
         ticks = tuple(CheckTick(t, t + 1, ("rwca",) * CLIENTS, tested=self.rate) for t in range(int(self.t)))
-        return CheckState("c1", CheckPhase.ENDED, judgement=self.judgement, longest_gap_s=12.5, ticks=ticks)
+        return CheckState(
+            "c1", CheckPhase.ENDED, judgement=self.judgement, longest_gap_s=12.5, ticks=ticks, oracles=self.oracles
+        )
 
 
 @pytest.mark.parametrize(
@@ -81,6 +90,9 @@ class CheckedWorld(FakeWorld):
         ({"judgement": replace(VALID, verdict=Verdict.UNKNOWN)}, {"consistency": True}, 6, "undecided"),
         ({"canary": (False, "2 of 8 missing")}, {"consistency": True}, 6, "no violation; canary: 2 of 8 missing"),
         ({"no_check": "a TiDB has registered"}, {"consistency": True}, 3, "a TiDB has registered"),
+        ({}, {"success_criteria": ["unsettled = 0"]}, 0, "every criterion held"),
+        ({"oracles": UNEQUAL, "halt_at": 35}, {"success_criteria": ["unequal_replicas = 0"]}, 1, "hold: tikv1 lacks"),
+        ({"oracles": UNTESTED}, {"success_criteria": ["unequal_replicas = 0"]}, 6, "measured: tikv1 is silent"),
     ],
 )
 async def test_the_check_decides_with_the_other_gates(world: Any, fields: Any, code: int, why: str) -> None:
@@ -130,6 +142,10 @@ async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluste
     assert "read" in {each.function for each in run.check.judgement.evidence}
     assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).judge().verdict is Verdict.VIOLATED
     assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).judge().verdict is Verdict.VALID
+    archive = read_archive(Path(stored.folder, ARCHIVE_NAME))
+    assert {"history-register.jsonl", "logs/tikv1.log", "settings/pd0.json", "settings/tikv2.json"} <= archive.keys()
+    assert "chaos-console experiment run experiment.yaml --sim" in archive["README.md"]
+    assert stored.facts["versions"]["tikv0"] == "8.5.5"
     results = Results("", [("stale", stored)])
     assert '<span class="bad">!' in build_page(results)
     assert f'name="consistency_checked" value="{run.check.judgement.checked}"' in build_junit(results)
@@ -137,20 +153,24 @@ async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluste
 
 @pytest.fixture
 def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Any:
-    """Run the command against the guard of a simulated cluster; each round is played in the next of `worlds`."""
+    """Run the command against the guard of a simulated cluster; each run is played in the next of `worlds`.
 
-    def run(worlds: list[CheckedWorld], *options: str) -> dict[str, Any]:
+    `worlds` may also be a function that returns the world for an experiment.
+    """
+
+    def run(worlds: Any, *options: str) -> dict[str, Any]:
         async def play(
             _: Any, experiment: Any, home: Path, db: Any, tell: Any, run_id: str, seen: Any, *more: Any
         ) -> Run:
             (home / "experiments" / run_id).mkdir(parents=True)
             seen(RunState(experiment))
-            return await run_experiment(worlds.pop(0), experiment)
+            return await run_experiment(worlds(experiment) if callable(worlds) else worlds.pop(0), experiment)
 
         relax_deadlines(monkeypatch.setattr)
         monkeypatch.setattr(exploration, "run_experiment", play)
+        monkeypatch.setattr(exploration, "CALM_TIMEOUT_S", 0)
         monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
-        code = run_command(["experiment", "explore", "--sim", "--speed", "10", "--json", *options])
+        code = run_command(["experiment", "explore", "--sim", "--speed", "3", "--for", "2h", "--json", *options])
         answer = json.loads(capsys.readouterr().out)
         assert answer["exit_code"] == code
         return answer
@@ -160,14 +180,30 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
 def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experiment(explore: Any, tmp_path: Path) -> None:
     worlds = [CheckedWorld(), CheckedWorld(judgement=VIOLATED)]
-    answer = explore(worlds, "--seed", "7", "--out", str(tmp_path / "found.yaml"))
+    answer = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
     first, second = (each["experiment"] for each in answer["rounds"])
     saved = check_experiment(read_document(Path(answer["saved"])))
     assert (answer["exit_code"], saved.raw, saved.consistency) == (1, second, True)
-    assert [step.injects for step in saved.method] == [True, False] * 3 + [True]
+    assert [step.injects for step in saved.method][-7:] == [True, False] * 3 + [True]
     assert first["method"] != second["method"]
     again = explore([CheckedWorld(rate=0) for _ in range(3)], "--seed", "7")
     assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (6, None, second)
+
+
+def test_a_round_that_fails_is_cut_down_to_the_faults_that_fail_in_the_same_way(explore: Any) -> None:
+    def choose_world(experiment: Any) -> CheckedWorld:
+        kinds = {step.kind for step in experiment.method}
+        if {"random-merge", "kill"} <= kinds:
+            return CheckedWorld(oracles=UNEQUAL)
+        return CheckedWorld(judgement=VIOLATED if "try" in experiment.title and "pause" in kinds else VALID)
+
+    kinds = [word for kind in ("kill", "pause", "random-merge", "shuffle-leader") for word in ("--fault", kind)]
+    answer = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)
+    saved = check_experiment(read_document(Path(answer["saved"])))
+    assert [step.kind for step in saved.method] == ["random-merge", "kill"]
+    assert saved.criteria == ("violations = 0", "unequal_replicas = 0")
+    assert (answer["exit_code"], answer["shrinking_ended"]) == (1, "")
+    assert len(answer["rounds"][-1]["experiment"]["method"]) > len(saved.method)
 
 
 def test_an_exploration_keeps_to_the_guard_and_to_the_budget_of_a_campaign(explore: Any, tmp_path: Path) -> None:

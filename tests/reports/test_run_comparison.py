@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import statistics
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -13,7 +15,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignState
 from console.model.experiment import Run
 from console.model.session_api import UnavailableError
-from console.reports.run_comparison import compare_runs, to_markdown
+from console.reports.run_comparison import is_beyond_noise, to_markdown
 from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, runs_begun
 from console.storage.campaigns import StoredCampaign
@@ -34,25 +36,65 @@ async def store_two_runs(tmp_path: Path) -> tuple[Database, Run, Run]:
     return db, good, bad
 
 
-async def test_what_differs_is_said_with_its_sign_and_its_meaning(tmp_path: Path) -> None:
+async def store_series(home: Path, name: str, version: str, recoveries: list[float], loss: float = 0.2) -> None:
+    """Store the runs of one `--repeat`, which are named `name` and a number."""
+    run = await run_experiment(FakeWorld(loss=loss))
+    db = await Database.open(home / "console.db")
+    for number, recovery_s in enumerate(recoveries):
+        versions = {"tikv0": version, "pd0": "8.5.5"}
+        repeats = f"{name}0" if number else ""
+        one = replace(run, id=f"{name}{number}", recovery_s=recovery_s, versions=versions, repeats=repeats)
+        await runs.add_run(db, one, "", build_journal(one))
+    await db.close()
+
+
+async def test_single_runs_differ_in_their_outcome_and_no_figure_is_judged(tmp_path: Path) -> None:
     db, good, bad = await store_two_runs(tmp_path)
-    first, second = await runs.find_run(db, good.id), await runs.find_run(db, bad.id)
-    assert first is not None
-    assert second is not None
-    found = compare_runs(first, second)
+    found = await Reports(db).compare(bad.id, good.id)
     rows = {r.name: r for r in found.rows}
     assert (rows["status"].first, rows["status"].second, rows["status"].better) == ("CONFIRMED", "REJECTED", False)
     assert (rows["rollback"].difference, rows["rollback"].better) == ("", None)
     ops = rows["throughput fault, ops/s"]
-    assert (ops.first, ops.second, ops.difference, ops.better) == ("800", "100", "-700", False)
-    assert rows["throughput baseline, ops/s"].better is None
+    assert (ops.first, ops.second, ops.difference, ops.better) == ("800", "100", "-700", None)
     criterion = rows["throughput >= 50%"]
-    assert (criterion.first, criterion.second, criterion.better) == ("PASS 80%", "FAIL 10%", False)
+    assert (criterion.first, criterion.second, criterion.better) == ("PASS", "FAIL", False)
     assert len(found.series[0]) == len(good.samples)
-    back = {r.name: r for r in compare_runs(second, first).rows}
-    assert back["status"].better is True
+    assert found.is_worse is None
+    assert "their noise is unknown until each side has 3 runs" in to_markdown(found)
     assert "| status | CONFIRMED | REJECTED | differs, worse |" in to_markdown(found)
     await db.close()
+
+
+def test_an_upgrade_is_judged_by_what_lies_beyond_the_noise(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    asyncio.run(store_series(tmp_path, "old", "8.5.5", [10, 12, 14]))
+    asyncio.run(store_series(tmp_path, "same", "8.5.6", [13, 15, 16]))
+    asyncio.run(store_series(tmp_path, "slow", "8.5.7", [30, 31, 35], loss=0.4))
+    monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
+
+    def compare(first: str, second: str) -> tuple[int, str]:
+        return command(["experiment", "compare", first, second, "--fail-if-worse"]), capsys.readouterr().out
+
+    code, text = compare("old1", "same2")
+    assert code == 0
+    assert "| versions | TiKV 8.5.5, PD 8.5.5 | TiKV 8.5.6, PD 8.5.5 | differs |" in text
+    assert "| time to recover | 12 s (10 to 14) | 15 s (13 to 16) | within the noise |" in text
+    assert "| longest outage |" in text
+    assert "baseline" not in text
+    code, text = compare("old0", "slow0")
+    assert code == 1
+    assert "The second is worse in time to recover and throughput under the fault, of its baseline." in text
+    assert compare("slow0", "old0")[0] == 0
+    assert compare("old0,old1", "slow0")[0] == 6
+    assert compare("old0", "old1")[0] == 6
+
+
+def test_noise_alone_is_seldom_called_a_difference() -> None:
+    """docs/experiments.md gives this share."""
+    random = Random(1)
+    draws = [[[random.gauss(20, 3) for _ in range(3)] for _ in range(2)] for _ in range(10_000)]
+    assert 0.005 < statistics.mean(is_beyond_noise(first, second, 0.0) for first, second in draws) < 0.02
 
 
 async def test_the_list_is_newest_first_and_a_lost_file_is_one_line(tmp_path: Path) -> None:

@@ -19,10 +19,13 @@ from console.detect.crashes import OrderedEnd
 from console.experiments import chaoslib_runner, library
 from console.experiments.analysis import RunSetting, judge_run
 from console.experiments.chaoslib_journal import build_journal
+from console.experiments.chaoslib_secrets import remove_inline_secrets
+from console.experiments.criteria import list_oracles
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
+from console.faults.lab import Lab
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.correlation import use_correlation_id
@@ -35,12 +38,14 @@ from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
 from console.observe.instance_facts import ENVIRONMENT_LABEL
 from console.observe.record import RecordError, list_parts, read_lines
+from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import Database, audit, runs, runs_begun
 from console.tikv.canary import Canary
 
+from .evidence import collect_evidence, read_versions
 from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .run_load import needs_own_load, start_own_load
 
@@ -58,6 +63,7 @@ class SessionContext:
         assert actor is not None, "an experiment needs something to act through"
         self._session = session
         self._actor = actor
+        self.lab = actor.lab
         self._experiment = experiment
         self._injections: list[Injection] = []
         self._watched_since = session.now() if watched_since is None else watched_since
@@ -152,7 +158,8 @@ class SessionContext:
 
     async def start_check(self) -> CheckState | Refusal:
         check = self._session.consistency
-        why = await check.start(CheckRequest())
+        oracles = list_oracles(self._experiment.criteria)
+        why = await check.start(CheckRequest(oracles=oracles, settle_s=self._experiment.recovery_s))
         return (
             Refusal(NO_CHECK, f"the consistency check cannot start: {why}") if why or not check.state else check.state
         )
@@ -198,6 +205,8 @@ async def run_experiment(
     run_id: str = "",
     seen: SampleListener = lambda _: None,
     watched_since: float | None = None,
+    *,
+    repeats: str = "",
 ) -> Run:
     """Run an experiment, write its rows and files.
 
@@ -206,6 +215,7 @@ async def run_experiment(
     Args:
         run_id: A new one by default; `seen` is called with the run's state at the beginning and at every sample.
         watched_since: A crash counts from then on; by default from now.
+        repeats: The first run of the series that this one belongs to.
     """
     began = time.time()
     run_id = run_id or create_run_id(began)
@@ -220,7 +230,7 @@ async def run_experiment(
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
                     await audit.append(db, "experiment", "approval", approval)
-                return await _run_and_store(context, session, experiment, folder, db, tell, began, seen)
+                return await _run_and_store(context, session, experiment, folder, db, tell, began, seen, repeats)
         finally:
             await context.close_toolkit()
     except BaseException as error:
@@ -247,7 +257,9 @@ async def _run_and_store(
     tell: StepListener,
     began: float,
     seen: SampleListener,
+    repeats: str,
 ) -> Run:
+    versions = await read_versions(context.lab)
     unusable, missing_keys = await context.prepare_toolkit()
     first = context.now()
 
@@ -288,13 +300,15 @@ async def _run_and_store(
         began_wall=began,
         ended_wall=time.time(),
         environments=await context.list_environments(),
-        rerun_command=_build_rerun_command(session, experiment),
+        rerun_command=_build_rerun_command(session, experiment, _name_source(experiment)),
         how=_describe_conditions(session),
         record=str(record.path) if record else "",
     )
-    run = judge_run(state, setting)
+    run = replace(judge_run(state, setting), versions=versions, repeats=repeats)
     data = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, data, record.path if record else None, (first, context.now()))
+    if run.status is Status.REJECTED:
+        await _archive_finding(session, context.lab, run, folder)
     await runs.add_run(db, run, str(folder), data, build_report(run))
     await audit.append(
         db,
@@ -308,10 +322,20 @@ async def _run_and_store(
     return run
 
 
-def _build_rerun_command(session: Session, experiment: Experiment) -> str:
-    """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
+async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -> None:
+    evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
+    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE)
+    await asyncio.to_thread(write_archive, folder, run, remove_inline_secrets(run.experiment.raw), command, evidence)
+
+
+def _name_source(experiment: Experiment) -> str:
+    """Return the name of an experiment of the library, and the path of any other."""
     own = library.find_experiment(experiment.name)
-    source = experiment.name if own is not None and str(own) == experiment.source else experiment.source
+    return experiment.name if own is not None and str(own) == experiment.source else experiment.source
+
+
+def _build_rerun_command(session: Session, experiment: Experiment, source: str) -> str:
+    """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
     words = ["chaos-console experiment run", shlex.quote(source)]
     if session.components.embedded:
         words += ["--sim", *_build_seed_option(session), f"--speed {session.components.clock.speed:g}"]

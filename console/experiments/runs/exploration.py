@@ -1,166 +1,278 @@
-"""Plays random faults under the consistency check, in rounds. Each round is an experiment with a file of its own."""
+"""Plays random faults under the consistency check, in rounds, and cuts the first round that fails down.
+
+Each round, and each try of a part of it, is an experiment with a file of its own.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import yaml
 
 from console.experiments.budget import calculate_spending, check_budget
 from console.experiments.parser import ExperimentDocument
 from console.experiments.run_state import RunState
-from console.experiments.validation import EXTENSION_NAME, STALE_READS, build_action, check_experiment
-from console.faults.fault_catalogue import FAULTS
+from console.experiments.schedule_file import BASELINE_S, REST_S, build_file, describe_schedule
+from console.experiments.shrinking import shrink
+from console.experiments.validation import check_experiment
+from console.faults.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.faults.guard import describe_disarmed
 from console.model.campaign import Budget, CampaignSpending
 from console.model.component import Role
+from console.model.consistency import CHECKED_COMPONENT, Verdict
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Run
 from console.model.fault import InjectionRequest, Refusal
+from console.model.oracles import Oracle
+from console.model.platform import PlatformError
 from console.session.live import Session
 
 from .experiment import NO_CHECK, StepListener, create_run_id, run_experiment
 
-FAULTS_PER_ROUND = 4
+FAULTS_PER_ROUND = 4  # above the background
 MAX_DRAWS = 40
 MIN_FAULT_S = 10  # an election takes 10 to 20 s
 MAX_FAULT_S = 30
-BASELINE_S = 5
-REST_S = 5
-EXPIRY_MARGIN_S = 30
 USUAL_REVERT_S = 15  # until a revert is verified
 PD_SHARE = 0.2  # of the faults that can hit a store or a PD member
+BACKGROUND_SHARE = 0.5  # of the rounds, for each background fault
+CALM_TIMEOUT_S = 120.0  # for the incidents of one run to end before the next
 MAX_UNTESTED_ROUNDS = 3  # in a row
 FOUND_CODES = (ExitCode.CHECK_FAILED, ExitCode.ROLLBACK)
+Schedule = list[InjectionRequest]
 
 
-@dataclass
-class Exploration:
-    """Random faults under the consistency check, and what has come of them so far."""
+class _StoppedError(Exception):
+    """No further run may begin; the message says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExplorationPlan:
+    """What the operator asks of an exploration."""
 
     seed: int
     budget: Budget
     kinds: Sequence[str]  # the faults to choose from
+    oracles: Sequence[Oracle] | None = None  # None for all that the cluster allows
     stale_reads: bool = False
-    runs: list[Run] = field(default_factory=list)
+    shrinks: bool = True
+
+
+@dataclass
+class ExplorationResult:
+    """What has come of an exploration so far."""
+
+    rounds: list[Run] = field(default_factory=list)
+    tries: list[Run] = field(default_factory=list)  # of parts of the round that failed
+    finding: Run | None = None  # the run with the fewest faults that failed
+    finding_schedule: Schedule = field(default_factory=list)
     spent: CampaignSpending = field(default_factory=CampaignSpending)
     ended: str = ""  # why no further round began
+    shrinking_ended: str = ""  # why a shorter schedule may exist
     refusal: Refusal | None = None  # the guard's last answer, if it allowed no fault
 
     @property
     def exit_code(self) -> ExitCode:
         """0 if a round was confirmed and only the budget has ended the exploration; else that of its end."""
-        codes = [run.exit_code for run in self.runs]
-        if self.refusal is not None or not codes:
-            return ExitCode.REFUSED if self.refusal is not None else ExitCode.NOT_RUN
-        return ExitCode.OK if ExitCode.OK in codes and not self._find_end() else codes[-1]
+        if any(run.exit_code == ExitCode.ROLLBACK for run in self.tries):
+            return ExitCode.ROLLBACK
+        if self.refusal is not None:
+            return ExitCode.REFUSED
+        if not self.rounds:
+            return ExitCode.NOT_RUN
+        is_confirmed = any(run.exit_code == ExitCode.OK for run in self.rounds)
+        return ExitCode.OK if is_confirmed and not self.find_end() else self.rounds[-1].exit_code
 
-    async def play(self, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]) -> None:
-        """Play rounds until one fails or the budget is spent. Raises StorageError and OSError."""
-        actor = session.components.actor
-        assert actor is not None, "an exploration needs something to act through"
-        await actor.record_action("explore", seed=self.seed, kinds=list(self.kinds), budget=asdict(self.budget))
-        await self._play_rounds(session, home, tell, tell_run)
-        await actor.record_action("explore-ended", seed=self.seed, runs=[run.id for run in self.runs], why=self.ended)
-
-    async def _play_rounds(
-        self, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]
-    ) -> None:
-        began = session.now()
-        watched_since = began  # a crash between two rounds counts for the second
-        while not self.ended:
-            number = len(self.runs) + 1
-            run_id = create_run_id(time.time())
-            left_s = (self.budget.time_s or 0.0) - self.spent.time_s - BASELINE_S
-            schedule = await self._draw_schedule(session, Random(f"{self.seed}.{number}"), left_s)
-            if not schedule:
-                self.ended = f"{self.refusal.code}: {self.refusal.reason}" if self.refusal else "the time is over"
-                return
-            path = home / "experiments" / run_id / f"explore-{self.seed}-{number}.yaml"
-            data = build_file(f"Random faults: seed {self.seed}, round {number}", schedule, self.stale_reads)
-            experiment = check_experiment(ExperimentDocument(str(path), data))
-            assert isinstance(experiment, Experiment), experiment
-            if reason := check_budget(self.budget, self.spent, experiment):
-                self.ended = reason
-                return
-            tell(f"round {number}", ", ".join(f"{f.kind} on {f.selector} for {f.duration_s:g} s" for f in schedule))
-            states: list[RunState] = []
-            run = await run_experiment(
-                session, experiment, home, session.components.database, tell, run_id, states.append, watched_since
-            )
-            watched_since = run.marks[-1].t if run.marks else watched_since
-            await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
-            self.spent += calculate_spending(
-                states[0], began + self.spent.time_s, session.now(), self.budget.slo, session.components.clock.speed
-            )
-            self.runs.append(run)
-            tell_run(run)
-            actor = session.components.actor
-            if actor is not None and actor.disarmed and run.exit_code not in FOUND_CODES:
-                self.refusal = Refusal("DISARMED", describe_disarmed(actor.disarmed))
-            self.ended = self.refusal.reason if self.refusal else self._find_end()
-
-    def _find_end(self) -> str:
-        last = self.runs[-1]
-        recent = self.runs[-MAX_UNTESTED_ROUNDS:]
+    def find_end(self) -> str:
+        """Return why the rounds so far end the exploration; empty if they do not."""
+        last = self.rounds[-1]
+        recent = self.rounds[-MAX_UNTESTED_ROUNDS:]
         if last.exit_code in FOUND_CODES or last.refused == NO_CHECK:
-            return f"round {len(self.runs)}: {last.why}"
+            return f"round {len(self.rounds)}: {last.why}"
         if len(recent) == MAX_UNTESTED_ROUNDS and all(run.exit_code != ExitCode.OK for run in recent):
             return f"{MAX_UNTESTED_ROUNDS} rounds in a row tested nothing: {last.why}"
         return ""
 
-    async def _draw_schedule(self, session: Session, random: Random, left_s: float) -> list[InjectionRequest]:
+
+def name_failure(run: Run) -> str:
+    """Return the way in which a rejected run failed, without the details that differ from run to run."""
+    if run.check is not None and run.check.judgement.verdict is Verdict.VIOLATED:
+        return "violation"
+    if run.crashes:
+        return f"crash {run.crashes[0].words.place}"
+    return next((verdict.criterion for verdict in run.verdicts if verdict.passed is False), "no steady state")
+
+
+class Exploration:
+    """One exploration in a session. `tell` hears each step, and `tell_run` each run that has ended."""
+
+    def __init__(
+        self, plan: ExplorationPlan, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]
+    ) -> None:
+        actor = session.components.actor
+        assert actor is not None, "an exploration needs something to act through"
+        self._plan = plan
+        self._session = session
+        self._actor = actor
+        self._home = home
+        self._tell = tell
+        self._tell_run = tell_run
+        self._result = ExplorationResult()
+        self._began = session.now()
+        self._watched_since = self._began  # A crash between two runs counts for the second.
+
+    async def play(self) -> ExplorationResult:
+        """Play rounds until one fails or the budget is spent, and shrink that. Raises StorageError and OSError."""
+        plan = self._plan
+        result = self._result
+        await self._actor.record_action("explore", seed=plan.seed, kinds=list(plan.kinds), budget=asdict(plan.budget))
+        try:
+            while not result.ended:
+                await self._play_round()
+        except _StoppedError as stop:
+            result.ended = str(stop)
+        if plan.shrinks and result.finding is not None and result.finding.exit_code == ExitCode.CHECK_FAILED:
+            try:
+                await shrink(result.finding_schedule, self._try_part)
+            except _StoppedError as stop:
+                result.shrinking_ended = str(stop)
+        run_ids = [run.id for run in (*result.rounds, *result.tries)]
+        await self._actor.record_action("explore-ended", seed=plan.seed, runs=run_ids, why=result.ended)
+        return result
+
+    async def _play_round(self) -> None:
+        result = self._result
+        number = len(result.rounds) + 1
+        if result.rounds:
+            await self._wait_until_calm()
+        schedule = await self._draw_schedule(Random(f"{self._plan.seed}.{number}"))
+        if not schedule:
+            refusal = result.refusal
+            raise _StoppedError(f"{refusal.code}: {refusal.reason}" if refusal else "the time is over")
+        run = await self._run_schedule(f"round {number}", schedule, self._plan.budget)
+        result.rounds.append(run)
+        if run.exit_code in FOUND_CODES:
+            result.finding = run
+            result.finding_schedule = schedule
+        elif self._actor.disarmed:
+            result.refusal = Refusal("DISARMED", describe_disarmed(self._actor.disarmed))
+        result.ended = result.refusal.reason if result.refusal else result.find_end()
+
+    async def _try_part(self, schedule: Schedule) -> bool:
+        """Return whether these faults alone fail in the same way. The time of the rounds does not limit this."""
+        result = self._result
+        assert result.finding is not None
+        if self._actor.disarmed:
+            raise _StoppedError(describe_disarmed(self._actor.disarmed))
+        await self._start_crashed([*result.rounds, *result.tries][-1])
+        await self._wait_until_calm()
+        self._watched_since = self._session.now()
+        unlimited = replace(self._plan.budget, time_s=None)
+        run = await self._run_schedule(f"try {len(result.tries) + 1}", schedule, unlimited)
+        result.tries.append(run)
+        if run.exit_code in (ExitCode.ROLLBACK, ExitCode.REFUSED):
+            raise _StoppedError(f"try {len(result.tries)}: {run.why}")
+        if run.exit_code == ExitCode.NOT_RUN:
+            result.shrinking_ended = f"try {len(result.tries)} tested nothing: {run.why}"
+        if run.exit_code != ExitCode.CHECK_FAILED or name_failure(run) != name_failure(result.finding):
+            return False
+        result.finding = run
+        result.finding_schedule = schedule
+        return True
+
+    async def _start_crashed(self, run: Run) -> None:
+        """Start the servers again that crashed in a run, whose archive has their logs by now."""
+        lab = self._actor.lab
+        crashed = {crash.component for crash in run.crashes}
+        try:
+            for instance in await lab.list_instances():
+                if instance.service in crashed and not instance.running:
+                    await self._actor.record_action("explore-start", component=instance.service, run=run.id)
+                    await lab.at_host(instance.host).repair_instance("start", instance)
+                    self._tell("started", f"{instance.service}, which had crashed")
+        except PlatformError as error:
+            raise _StoppedError(f"a server that had crashed could not be started: {error}") from error
+
+    async def _wait_until_calm(self) -> None:
+        """Wait while an incident is open. If it stays open, the baseline of the next run will say so."""
+        deadline = self._session.now() + CALM_TIMEOUT_S
+        while self._session.now() < deadline and not self._actor.disarmed:
+            incidents = self._session.view().incidents
+            if all(each.ended is not None or each.components == (CHECKED_COMPONENT,) for each in incidents):
+                return
+            await asyncio.sleep(1 / self._session.components.clock.speed)
+
+    async def _run_schedule(self, name: str, schedule: Schedule, budget: Budget) -> Run:
+        session = self._session
+        result = self._result
+        seed = self._plan.seed
+        run_id = create_run_id(time.time())
+        number = name.removeprefix("round ").replace(" ", "-")
+        path = self._home / "experiments" / run_id / f"explore-{seed}-{number}.yaml"
+        title = f"Random faults: seed {seed}, {name}"
+        data = build_file(title, schedule, self._choose_oracles(), stale_reads=self._plan.stale_reads)
+        experiment = check_experiment(ExperimentDocument(str(path), data))
+        assert isinstance(experiment, Experiment), experiment
+        if reason := check_budget(budget, result.spent, experiment):
+            raise _StoppedError(reason)
+        self._tell(name, describe_schedule(schedule))
+        states: list[RunState] = []
+        db = session.components.database
+        run = await run_experiment(
+            session, experiment, self._home, db, self._tell, run_id, states.append, self._watched_since
+        )
+        if run.marks:
+            self._watched_since = run.marks[-1].t
+        await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
+        since = self._began + result.spent.time_s
+        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, session.components.clock.speed)
+        self._tell_run(run)
+        return run
+
+    def _choose_oracles(self) -> Sequence[Oracle]:
+        if self._plan.oracles is not None:
+            return self._plan.oracles
+        has_tidb = any(each.role is Role.TIDB for each in self._session.view().cluster.instances.values())
+        return [oracle for oracle in Oracle if not (has_tidb and oracle.needs_raw_keys)]
+
+    async def _draw_schedule(self, random: Random) -> Schedule:
         """Return faults that fit into the time, and that the guard allows now; it is asked again before each."""
-        schedule = list[InjectionRequest]()
-        refusal = None
-        stores = sorted(session.view().cluster.stores) or ["store-with-most-leaders"]
-        for _ in range(MAX_DRAWS):
-            if len(schedule) == FAULTS_PER_ROUND or left_s < MIN_FAULT_S:
+        left_s = (self._plan.budget.time_s or 0.0) - self._result.spent.time_s - BASELINE_S
+        if left_s < MIN_FAULT_S:
+            return []
+        kinds = [kind for kind in self._plan.kinds if kind not in BACKGROUND_KINDS]
+        schedule = Schedule()
+        for kind in (kind for kind in self._plan.kinds if kind in BACKGROUND_KINDS):
+            request = InjectionRequest(kind, "pd-leader")
+            if (not kinds or random.random() < BACKGROUND_SHARE) and await self._is_allowed(request):
+                schedule.append(request)
+        if schedule:
+            left_s -= REST_S
+        limit = len(schedule) + FAULTS_PER_ROUND
+        for _ in range(MAX_DRAWS if kinds else 0):
+            if len(schedule) == limit or left_s < MIN_FAULT_S:
                 break
-            fault = FAULTS[random.choice(self.kinds)]
             seconds = min(random.randint(MIN_FAULT_S, MAX_FAULT_S), int(left_s))
-            is_on_pd = Role.PD in fault.targets and (Role.STORE not in fault.targets or random.random() < PD_SHARE)
-            request = InjectionRequest(fault.kind, "pd-leader" if is_on_pd else random.choice(stores), {}, seconds)
-            if (refusal := (await session.operations.preview(request)).refusal) is None:
+            request = self._draw_request(random, random.choice(kinds), seconds)
+            if await self._is_allowed(request):
                 schedule.append(request)
                 left_s -= seconds + USUAL_REVERT_S + REST_S
-        self.refusal = None if schedule else refusal
+        if schedule:
+            self._result.refusal = None
         return schedule
 
+    def _draw_request(self, random: Random, kind: str, seconds: int) -> InjectionRequest:
+        roles = FAULTS[kind].targets
+        if Role.PD in roles and (Role.STORE not in roles or random.random() < PD_SHARE):
+            return InjectionRequest(kind, "pd-leader", {}, seconds)
+        stores = sorted(self._session.view().cluster.stores) or ["store-with-most-leaders"]
+        return InjectionRequest(kind, random.choice(stores), {}, seconds)
 
-def build_file(title: str, schedule: Sequence[InjectionRequest], stale_reads: bool) -> dict[str, Any]:
-    """Return an experiment file that plays the faults in turn, each reverted before the next."""
-    method: list[dict[str, Any]] = []
-    for number, fault in enumerate(schedule, 1):
-        seconds = fault.duration_s or MIN_FAULT_S
-        arguments = {"kind": str(fault.kind), "target": fault.selector, "duration": seconds + EXPIRY_MARGIN_S}
-        if method:
-            method.append(build_action(f"revert-{number - 1}", "revert_all") | {"pauses": {"after": REST_S}})
-        method.append(build_action(f"{fault.kind}-{number}", "inject", arguments) | {"pauses": {"after": seconds}})
-    block = {
-        "name": EXTENSION_NAME,
-        "experiment_type": "Infrastructure",
-        "target_component": schedule[0].selector,
-        "hypothesis": "When these faults follow each other, the system should lose no write and answer no stale read.",
-        "environment": "test",
-        "blast_radius": {"max_targets": 1},
-        "duration": sum(step["pauses"]["after"] for step in method),
-        "baseline_s": BASELINE_S,
-        "consistency": STALE_READS if stale_reads else True,
-        "rollback_plan": ["revert the injections and verify it", "wait for steady state"],
-        "success_criteria": ["violations = 0"],
-    }
-    return {
-        "title": title,
-        "description": "A schedule of `experiment explore`. On a real cluster it repeats the faults, not the result.",
-        "method": method,
-        "rollbacks": [build_action("put-everything-back", "revert_all")],
-        "runtime": {"rollbacks": {"strategy": "always"}},
-        "extensions": [block],
-    }
+    async def _is_allowed(self, request: InjectionRequest) -> bool:
+        self._result.refusal = (await self._session.operations.preview(request)).refusal
+        return self._result.refusal is None

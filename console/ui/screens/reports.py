@@ -42,7 +42,9 @@ _STYLE_BY_ROLLBACK = {"COMPLETE": "ok", "PARTIAL": "warn", "FAILED": "bad"}
 
 def build_comparison(comparison: Comparison, columns: int) -> list[Line]:
     """Return the whole comparison."""
-    return [*_draw_plots(comparison, columns), EMPTY_LINE, *_build_table(comparison.rows, columns)]
+    verdict = [line((text, "t")) for text in wrap(comparison.verdict, columns) if text]
+    rows = sorted(comparison.rows, key=lambda row: row.is_detail)
+    return [*verdict, *_draw_plots(comparison, columns), EMPTY_LINE, *_build_table(rows, columns)]
 
 
 def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:

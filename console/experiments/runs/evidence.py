@@ -1,0 +1,80 @@
+"""Reads what the servers of a lab say about themselves: their versions, their settings and the ends of their logs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+
+from console.boundary.shapes import read_list, read_mapping
+from console.faults.lab import Lab
+from console.model.component import SERVER_ROLES, Role
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+from console.observe.instance_facts import InstanceFacts
+from console.reports.finding_archive import Evidence
+from console.tikv.address import PD_API
+
+LOG_LINES = 2000
+MAX_SERVERS = 24
+READ_TIMEOUT_S = 20.0
+_CONFIG_PATH_BY_ROLE = {Role.PD: f"{PD_API}/config", Role.STORE: "/config", Role.TIDB: "/config"}
+
+
+async def read_versions(lab: Lab) -> dict[str, str]:
+    """Return the version of each store and PD member, by component; empty if PD does not answer."""
+    try:
+        stores = await lab.pd_queries.list_stores()
+        names = {name: component for component, name in (await lab.pd_queries.map_member_names()).items()}
+    except PlatformError:
+        return {}
+    members = read_list(read_mapping((await lab.pd.ask_any("GET", "/members")).body).get("members"))
+    found = {names.get(str(m.get("name"))): m.get("binary_version") for m in map(read_mapping, members)}
+    found |= {row["component"]: row["version"] for row in stores if row["state"] != "Tombstone"}
+    versions = {
+        clean_line(name, 100): clean_line(version, 100).removeprefix("v")
+        for name, version in found.items()
+        if name and version
+    }
+    return dict(sorted(versions.items()))
+
+
+async def collect_evidence(lab: Lab, involved: Collection[str]) -> Evidence:
+    """Return the settings and logs of the servers. Of a large cluster, the `involved` ones come first."""
+    try:
+        instances = [each for each in await lab.list_reachable() if each.role in SERVER_ROLES]
+    except PlatformError as error:
+        return Evidence({}, {}, gaps=(f"all settings and logs ({error})",))
+    instances.sort(key=lambda each: each.service not in involved)
+    gaps: list[str] = []
+    if len(instances) > MAX_SERVERS:
+        gaps.append(f"the settings and logs of {len(instances) - MAX_SERVERS} further servers")
+    settings = {}
+    logs = {}
+    for instance in instances[:MAX_SERVERS]:
+        try:
+            async with asyncio.timeout(READ_TIMEOUT_S):
+                logs[instance.service] = await lab.at_host(instance.host).read_log_tail(instance.id, LOG_LINES)
+        except (PlatformError, TimeoutError) as error:
+            gaps.append(f"the log of {instance.service} ({error or 'no answer in time'})")
+        try:
+            settings[instance.service] = await _read_settings(lab, instance)
+        except PlatformError as error:
+            gaps.append(f"the settings of {instance.service} ({error})")
+    return Evidence(settings, logs, _list_hosts(instances), tuple(gaps))
+
+
+async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
+    path = _CONFIG_PATH_BY_ROLE.get(instance.role)
+    url = lab.build_url(instance, instance.role.health_port) if instance.running else None
+    if path is None or url is None:
+        raise PlatformError(f"it is {instance.state_text}, and cannot be asked for them")
+    answer = await lab.pd.ask_member(instance.service, url, "GET", path)
+    if not answer.ok:
+        raise PlatformError(answer.failure)
+    return answer.body
+
+
+def _list_hosts(instances: Sequence[InstanceFacts]) -> tuple[str, ...]:
+    published = {host for instance in instances for host, _ in instance.published.values()}
+    hosts = published | {instance.host for instance in instances}
+    return tuple(sorted(host for host in hosts if host and not host.startswith("127.")))

@@ -1,0 +1,154 @@
+"""Packs a rejected run into one archive for the maintainers of TiKV. It is redacted, and only written to this disk."""
+
+from __future__ import annotations
+
+import getpass
+import io
+import ipaddress
+import json
+import re
+import socket
+import tarfile
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from console.model.experiment import Run
+from console.model.text import (
+    clean_line,
+    clean_lines,
+    clean_structure,
+    escape_markdown,
+    escape_markdown_cell,
+    format_table_head,
+    format_utc,
+)
+
+ARCHIVE_NAME = "finding.tar.gz"
+EXPERIMENT_FILE = "experiment.yaml"
+MAX_LOG_LINE_LENGTH = 20_000  # A panic has its backtrace on its line.
+MAX_TEXT_LENGTH = 600
+_STEP_MARKS = ("injected", "reverted", "putting back", "crashed")
+_ADDRESS = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<=\[)[0-9a-fA-F]*:[0-9a-fA-F:]+(?=\]:\d)")
+_HOME_FOLDER = re.compile(r"/(?:home|Users)/[^/\s\"']+|/root(?=/)")
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What the servers say about themselves at the end of a run, by component."""
+
+    settings: Mapping[str, Any]
+    logs: Mapping[str, str]  # the end of each
+    hosts: tuple[str, ...] = ()  # the names of their machines, which the archive hides
+    gaps: tuple[str, ...] = ()  # what could not be read, and why
+
+
+class Pseudonyms:
+    """Replaces names of machines, addresses and home folders. The same one always gets the same stand-in."""
+
+    def __init__(self, hosts: Iterable[str], kept: Iterable[str] = ()) -> None:
+        """Hide `hosts` and this machine, but for the names in `kept`."""
+        names = {*hosts, socket.gethostname()} - {"", "localhost", *kept}
+        alternatives = "|".join(map(re.escape, sorted(names, key=len, reverse=True))) or "(?!)"
+        self._host_pattern = re.compile(rf"(?<![\w.-])(?:{alternatives})(?![\w-])")
+        self._stand_ins: dict[str, str] = {}
+
+    def hide(self, text: str) -> str:
+        """Return the text with stand-ins."""
+        text = _HOME_FOLDER.sub("~", text.replace(f"{getpass.getuser()}@", "user@"))
+        text = self._host_pattern.sub(lambda match: self._choose_stand_in(match[0]), text)
+        return _ADDRESS.sub(self._hide_address, text)
+
+    def _hide_address(self, match: re.Match[str]) -> str:
+        try:
+            address = ipaddress.ip_address(match[0])
+        except ValueError:
+            return match[0]
+        return match[0] if address.is_loopback or address.is_unspecified else self._choose_stand_in(match[0])
+
+    def _choose_stand_in(self, name: str) -> str:
+        return self._stand_ins.setdefault(name, f"host-{len(self._stand_ins) + 1}")
+
+
+def write_archive(folder: Path, run: Run, experiment: Mapping[str, Any], command: str, evidence: Evidence) -> None:
+    """Write the archive into the folder of a run, whose report and histories are there. Raises OSError.
+
+    Args:
+        experiment: Its file, without secrets.
+        command: It repeats the run from the unpacked archive.
+    """
+    texts = {
+        "README.md": build_summary(run, command, evidence),
+        EXPERIMENT_FILE: yaml.safe_dump(clean_structure(dict(experiment)), sort_keys=False, allow_unicode=True),
+        "versions.json": _format_json(run.versions),
+    }
+    for component, settings in evidence.settings.items():
+        texts[f"settings/{_name_file(component)}.json"] = _format_json(settings)
+    for component, log in evidence.logs.items():
+        texts[f"logs/{_name_file(component)}.log"] = (
+            "\n".join(clean_lines(log.splitlines(), MAX_LOG_LINE_LENGTH)) + "\n"
+        )
+    for path in (folder / "report.md", *sorted(folder.glob("history-*.jsonl"))):
+        texts[path.name] = path.read_text(encoding="utf-8", errors="replace").replace(f"{folder}/", "")
+    pseudonyms = Pseudonyms(evidence.hosts, kept=evidence.logs)
+    with tarfile.open(folder / ARCHIVE_NAME, "w:gz") as archive:
+        for name, text in texts.items():
+            content = pseudonyms.hide(text).encode()
+            entry = tarfile.TarInfo(f"finding-{run.id}/{name}")  # It names no owner.
+            entry.size = len(content)
+            entry.mtime = int(run.ended_wall)
+            archive.addfile(entry, io.BytesIO(content))
+
+
+def build_summary(run: Run, command: str, evidence: Evidence) -> str:
+    """Return the text that a maintainer reads first (Markdown)."""
+    lines = [
+        f"# {_escape(run.experiment.title)}",
+        "",
+        "## What happened",
+        "",
+        f"The run failed: {_escape(run.why)}.",
+        "",
+    ]
+    for crash in run.crashes[:1]:
+        lines += [*(f"    {clean_line(line)}" for line in crash.words.excerpt), ""]
+    lines += ["## What was expected", "", _escape(run.experiment.hypothesis), "", "## Versions", ""]
+    lines += format_table_head("server", "version")
+    lines += [
+        f"| {escape_markdown_cell(name, 100)} | {escape_markdown_cell(version, 100)} |"
+        for name, version in run.versions.items()
+    ]
+    lines += ["", f"The cluster was {run.mode.lower()}. The run was made by {_escape(run.how)}.", ""]
+    lines += ["## Steps", "", f"The run began at {format_utc(run.began_wall)}.", ""]
+    steps = [mark for mark in run.marks if mark.what in _STEP_MARKS]
+    lines += [f"{n}. At {m.t - run.start:.0f} s, {m.what}: {_escape(m.message)}" for n, m in enumerate(steps, 1)]
+    lines += ["", "## To repeat it", "", "In this folder, on a cluster that may be broken:", "", f"    {command}", ""]
+    lines += [
+        "## Files",
+        "",
+        f"- `{EXPERIMENT_FILE}` has the schedule, and `report.md` all that was measured.",
+        "- `settings/` has the configuration that each server reported, and `logs/` the end of its log.",
+    ]
+    if run.check is not None:
+        lines.append("- `history-*.jsonl` has every operation of the clients, in Jepsen's form.")
+    lines += [f"- Missing: {_escape(gap)}" for gap in evidence.gaps]
+    lines += [
+        "",
+        "Secrets, hosts, addresses and home folders are replaced. Logs may still show keys of the cluster's data.",
+    ]
+    return "\n".join(lines) + "\n"
+
+
+def _format_json(data: Any) -> str:
+    return json.dumps(clean_structure(data), indent=2, default=str) + "\n"
+
+
+def _name_file(component: str) -> str:
+    return re.sub(r"[^\w-]", "_", component)[:100]
+
+
+def _escape(text: str) -> str:
+    return escape_markdown(text, MAX_TEXT_LENGTH)

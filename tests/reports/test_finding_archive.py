@@ -1,0 +1,66 @@
+"""Test the archive of a finding: what it holds, and what it hides."""
+
+from __future__ import annotations
+
+import json
+import socket
+import tarfile
+from dataclasses import replace
+from pathlib import Path
+
+from console.experiments.parser import parse_document
+from console.experiments.validation import check_experiment
+from console.reports.finding_archive import ARCHIVE_NAME, Evidence, Pseudonyms, write_archive
+from tests.experiments.test_protocol import FakeWorld, run_experiment
+
+LOG = f"""[INFO] [server.rs:1] ["listening"] [addr=10.1.2.3:20160] [pd=db-7.example.org:2379] [version=8.5.7]
+[INFO] [config.rs:2] [data-dir=/home/ann/tikv] [host={socket.gethostname()}] [password=hunter2hunter2]
+\x1b[31m[FATAL] [lib.rs:481] ["send to 10.1.2.3:20160 and [fd00::7]:20160 failed"] [local=127.0.0.1:2379]
+"""
+
+
+def read_archive(path: Path) -> dict[str, str]:
+    with tarfile.open(path) as archive:
+        assert {(entry.uname, entry.uid) for entry in archive} == {("", 0)}
+        return {entry.name.partition("/")[2]: archive.extractfile(entry).read().decode() for entry in archive}
+
+
+async def test_an_archive_has_all_that_repeats_a_run_and_nothing_private(tmp_path: Path) -> None:
+    run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})
+    (tmp_path / "report.md").write_text(f"see {tmp_path}/plot.svg")
+    (tmp_path / "history-set.jsonl").write_text("{}\n")
+    settings = {"../tikv0": {"s3": {"secret-access-key": "hunter2hunter2"}, "lease": "9s"}}
+    evidence = Evidence(settings, {"tikv0": LOG}, ("db-7.example.org",), ("the log of pd0 (no file)",))
+    write_archive(tmp_path, run, run.experiment.raw, "chaos-console experiment run experiment.yaml", evidence)
+    files = read_archive(tmp_path / ARCHIVE_NAME)
+    assert sorted(files) == [
+        *("README.md", "experiment.yaml", "history-set.jsonl", "logs/tikv0.log"),
+        *("report.md", "settings/___tikv0.json", "versions.json"),
+    ]
+    everything = "\n".join(files.values())
+    for private in (
+        "hunter2",
+        "/home/ann",
+        "10.1.2.3",
+        "fd00",
+        "db-7",
+        f"={socket.gethostname()}]",
+        "\x1b",
+        str(tmp_path),
+    ):
+        assert private not in everything
+    assert "[local=127.0.0.1:2379]" in files["logs/tikv0.log"]
+    assert json.loads(files["settings/___tikv0.json"])["lease"] == "9s"
+    for words in (
+        "| tikv0 | 8.5.7 |",
+        "injected: kill on",
+        "    chaos-console experiment run",
+        "Missing: the log of pd0",
+    ):
+        assert words in files["README.md"]
+    repeated = check_experiment(parse_document(files["experiment.yaml"].encode(), "experiment.yaml", "an experiment"))
+    assert repeated.raw == run.experiment.raw
+
+
+def test_one_address_keeps_one_stand_in() -> None:
+    assert Pseudonyms(()).hide("10.0.0.1:1 10.0.0.2:1 10.0.0.1:2 v8.5.7") == "host-1:1 host-2:1 host-1:2 v8.5.7"
