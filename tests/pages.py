@@ -17,7 +17,7 @@ from console.faults.watchdog import CHECK_INTERVAL_S
 from console.model.fault import Fault, InjectionEvent
 from console.session.game_master import GAME_MASTER_SPEC
 from console.ui.keys import KEY_TABLE, Key, list_keys
-from tests.faults.fixtures import KINDS, PLATFORMS
+from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
 
@@ -66,8 +66,8 @@ FAULTS_REQUIREMENTS = """## Requirements
 
 def build_faults_page() -> str:
     """Every fault kind."""
-    elsewhere = {n: k for platform in PLATFORMS.values() for n, k in platform.kinds.items() if n not in KINDS}
-    specs = [*sorted((k.spec for k in (KINDS | elsewhere).values()), key=_get_family_order), GAME_MASTER_SPEC]
+    elsewhere = {n: k for platform in PLATFORMS.values() for n, k in platform.kinds.items() if n not in ALL_KINDS}
+    specs = [*sorted((k.spec for k in (ALL_KINDS | elsewhere).values()), key=_get_family_order), GAME_MASTER_SPEC]
     families = {family: [*group] for family, group in groupby(specs, key=lambda s: s.family)}
     lines = [FAULTS_INTRODUCTION, FAULTS_REQUIREMENTS]
     for family, group in families.items():
@@ -78,7 +78,7 @@ def build_faults_page() -> str:
 
 
 def _get_family_order(spec: Fault) -> int:
-    families = list(dict.fromkeys(k.spec.family for k in KINDS.values()))
+    families = list(dict.fromkeys(k.spec.family for k in ALL_KINDS.values()))
     return families.index(spec.family)
 
 

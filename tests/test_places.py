@@ -40,7 +40,7 @@ from console.session.replay.judge import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.sim.evaluate.score import FlightScore, score_flight
-from tests.faults.fixtures import KINDS, PLATFORMS
+from tests.faults.fixtures import ALL_KINDS, PLATFORMS
 
 ROOT = Path(__file__).parent.parent
 CONTRACT = ROOT / "docs/flight-record.md"
@@ -84,7 +84,7 @@ def test_every_kind_is_in_the_registry() -> None:
 
 
 def test_every_kind_has_its_word() -> None:
-    assert set(KINDS) <= set(FaultWord), f"add {set(KINDS) - set(FaultWord)} to FaultWord in {VOCABULARY}"
+    assert set(ALL_KINDS) <= set(FaultWord), f"add {set(ALL_KINDS) - set(FaultWord)} to FaultWord in {VOCABULARY}"
     orphans = set(FaultWord) - {kind for platform in PLATFORMS.values() for kind in platform.kinds} - NO_KINDS
     assert not orphans, f"{orphans}: no platform of console/platforms injects it; take it out of {VOCABULARY}"
 
@@ -97,7 +97,7 @@ def test_a_platform_says_why_it_lacks_a_fault(name: str) -> None:
     )
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     word = find_answer_word(kind)
     assert word in load_signatures(), (
@@ -111,7 +111,7 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     )
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_is_in_the_manual(kind: str) -> None:
     manual = (ROOT / "docs/faults.md").read_text(encoding="utf-8")
     assert f"### `{kind}`" in manual, f"{kind}: `python -m tests.pages` writes docs/faults.md anew"
@@ -148,7 +148,7 @@ def score_answers(fault: str, *said: str) -> FlightScore:
     )
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ALL_KINDS)
 def test_every_kind_can_be_scored(kind: str) -> None:
     said = score_answers(kind, find_answer_word(kind))
     assert (said.fault_top1, said.fault_top3, said.live_right, said.right) == (True, True, True, True)
@@ -156,7 +156,7 @@ def test_every_kind_can_be_scored(kind: str) -> None:
     assert not score_answers(kind, wrong).right
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ALL_KINDS)
 def test_silence_is_right_only_of_what_shows_nothing(kind: str) -> None:
     unseen = kind in SAME_AS and SAME_AS[kind].unseen
     assert score_answers(kind).faulty is not unseen

@@ -6,6 +6,7 @@ import inspect
 import statistics
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from console.experiments.chaoslib_journal import build_journal
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document
 from console.extras import load_extra
+from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
@@ -53,6 +55,7 @@ from .explore import explore
 from .history_record import raw_option
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
+from .scratch import open_own_lab, place_options, request_own_lab
 from .verify import verify
 
 
@@ -95,7 +98,7 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
     """List the library."""
     rows = []
-    for path in library.list_files():
+    for path in (*library.list_files(), *library.list_finding_files()):
         e = load_experiment(str(path))
         if scope in (None, e.scope) and kind in (None, e.type):
             rows.append((path.stem, e.type, e.scope, e.failure_type, e.max_targets, e.title))
@@ -132,11 +135,15 @@ def read_clean_text(path: Path) -> str:
 @click.option("--no-canary", is_flag=True, help="Write no records to find damaged data by; they need a go-ycsb here.")
 @click.option("--consistency", is_flag=True, help="Check that no write is lost and no read is stale meanwhile.")
 @raw_option
+@place_options
+@click.option("--version", metavar="V", default="", help="Run it in a scratch lab of this version of PD and TiKV.")
 @click.option("--json", "as_json", is_flag=True, help="A JSON list of journals.")
 @result_options
 @runtime_options
 def run_named_experiment(name: str, junit: Path | None, html: Path | None, **given: Any) -> int:
     """Run an experiment (a FILE or a name of the library) with all steps of the protocol.
+
+    If the file describes a scratch lab, or an option asks for one, each run starts its own and removes it.
 
     Exit 0 confirmed, 1 rejected, 6 failed and rolled back, 4 rollback not COMPLETE, 3 refused by a safety rule.
     """
@@ -153,6 +160,9 @@ def _run_and_print(
     no_canary: bool,
     consistency: bool,
     is_raw: bool,
+    programs: str | None,
+    in_docker: bool,
+    version: str,
     as_json: bool,
     **given: Any,
 ) -> int:
@@ -172,11 +182,14 @@ def _run_and_print(
     options.settings.safety.raw |= is_raw
     if options.pd:
         raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
-    if limit is not None:
-        options.settings.safety.limit = limit
+    own_lab = request_own_lab(chosen_experiment, options, programs, version, in_docker=in_docker)
+    # Nobody else uses a lab of its own, so there the file alone limits the targets.
+    usual_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
+    options.settings.safety.limit = limit or usual_limit
     if (required := options.settings.safety.ask_person) or not approve:
         chosen_experiment = chosen_experiment.add_approver(ask_for_approval([chosen_experiment], required=required))
-    done, refusal_message = run_async(_execute_runs(options, chosen_experiment, repeat, as_json, results))
+    execute = _execute_runs if own_lab is None else partial(_execute_in_own_labs, own_lab)
+    done, refusal_message = run_async(execute(options, chosen_experiment, repeat, as_json, results))
     for ended_run in done:
         for message in send_run_report(ended_run, options):
             click.echo(message, err=True)
@@ -191,6 +204,20 @@ def _run_and_print(
     if refusal_message:
         raise CommandError(refusal_message, worst)
     return worst
+
+
+async def _execute_in_own_labs(
+    request: ScratchRequest, options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
+) -> tuple[list[Run], str]:
+    """Do the same as `_execute_runs`, each run in a scratch lab of its own."""
+    done: list[Run] = []
+    for _ in range(repeat):
+        async with open_own_lab(request, options) as on_lab:
+            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results)
+        done += ended
+        if refusal_message or ended[-1].exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
+            return done, refusal_message
+    return done, ""
 
 
 async def _execute_runs(

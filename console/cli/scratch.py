@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 
 import click
 
 from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
 from console.faults.scratch.record import ScratchRecord, find_standing_record, read_record
 from console.model.exit_codes import ExitCode
+from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
 from console.model.scratch import ScratchSpec, ScratchSpecError
 from console.model.text import clean_line, pluralize
 from console.session import scratch_labs
+from console.session.options import Options
 from console.storage import StorageError
 
 from .common import CommandError, F
@@ -45,6 +48,33 @@ def build_request(spec: ScratchSpec, programs: str | None, *, in_docker: bool) -
     if programs is not None:
         return ScratchRequest(spec, PROCESS_PLATFORM, programs)
     return ScratchRequest(spec, DEFAULT_PLATFORM if in_docker else "")
+
+
+def request_own_lab(
+    experiment: Experiment, options: Options, programs: str | None, version: str, *, in_docker: bool
+) -> ScratchRequest | None:
+    """Return the scratch lab that a run starts for itself; None if it uses a cluster that is there.
+
+    Raises CommandError.
+    """
+    if experiment.lab is None and programs is None and not in_docker and not version:
+        return None
+    if options.sim or options.project or options.address:
+        raise CommandError("the run starts a scratch lab of its own, so no other cluster can be named", ExitCode.USAGE)
+    if options.read_only:
+        raise CommandError("READ_ONLY: a read-only console starts no scratch lab", ExitCode.REFUSED)
+    spec = experiment.lab or ScratchSpec()
+    return build_request(replace(spec, version=version or spec.version), programs, in_docker=in_docker)
+
+
+@contextlib.asynccontextmanager
+async def open_own_lab(request: ScratchRequest, options: Options) -> AsyncIterator[Options]:
+    """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError."""
+    with report_failure("the scratch lab of the run has failed"):
+        async with scratch_labs.run_temporary_lab(request, build_progress_printer(err=True)) as record:
+            click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
+            yield replace(options, address=record.address, project=record.name)
+    click.echo(f"the scratch lab {record.name} is removed, with its data", err=True)
 
 
 @contextlib.contextmanager

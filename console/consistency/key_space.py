@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+from collections.abc import Callable
 from typing import Any
 
 from console.faults.fault_catalogue import BACKGROUND_KINDS
 from console.faults.lab import Lab, read_loop_time
+from console.faults.scratch.record import use_lab
 from console.faults.server_endpoint import open_store_endpoint
 from console.model.consistency import Ending, format_database
 from console.model.platform import PlatformError
@@ -43,6 +45,7 @@ class KeySpace:
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
         self._sql_leaders: dict[int, int] = {}  # store by region
+        self._is_lab_ending = False  # the keys go with all data of a scratch lab
 
     def create_raw_client(self) -> RawClient:
         """Return a client of the stores with connections of its own. Raises TlsError."""
@@ -60,6 +63,15 @@ class KeySpace:
         """Make sure that the cluster answers, and journal the keys. Raises PlatformError, StorageError."""
         await (self.sql.check_reach() if self.sql else self._check_reach())
         await add_keys(self._db, self._order.lab, self._order.run, 0 if self.sql else self._order.parts)
+
+    def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
+        """Keep a scratch lab during a block. `stop` is called when it is to be made anew or removed."""
+
+        def give_way() -> None:
+            self._is_lab_ending = True
+            stop()
+
+        return use_lab(self._order.project, give_way)
 
     async def create(self, *, with_bank: bool) -> None:
         """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
@@ -95,6 +107,9 @@ class KeySpace:
     async def remove(self) -> None:
         """Remove the keys, and then their row of the journal. Raises KeysRemainError, StorageError."""
         order = self._order
+        if self._is_lab_ending:
+            await forget_keys(self._db, order.lab, order.run)
+            return
         if self.sql:
             failure = await self.sql.drop_database(REMOVE_TIMEOUT_S)
             message = (

@@ -74,7 +74,8 @@ class CheckProcess:
                 await self._keys.claim()
             try:
                 if not self._order.only_removes:
-                    await self._record()
+                    async with self._keys.hold_lab(self.stop):
+                        await self._record()
             finally:
                 await self._remove_keys()
         except (PlatformError, StorageError, OSError) as error:

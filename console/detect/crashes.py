@@ -20,6 +20,8 @@ _ENDING_FAULTS = (
     *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART),
     *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
 )
+_RUINING_FAULTS = (FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE)  # a fresh lab reverts them
+ALL_SERVERS = "*"
 
 
 class OrderedEnd(NamedTuple):
@@ -36,6 +38,8 @@ def list_ordered_ends(injection: Injection, since: float, until: float = math.in
     """Return the ends that an injection orders between two times; none if it leaves processes running."""
     if injection.kind == FaultWord.DISK_HANG:
         return [OrderedEnd(target.service, since, until, is_over_disk=True) for target in injection.targets]
+    if injection.kind in _RUINING_FAULTS:
+        return [OrderedEnd(ALL_SERVERS, since, until)]
     if injection.kind not in _ENDING_FAULTS:
         return []
     return [OrderedEnd(target.service, since, until) for target in injection.targets]
@@ -84,7 +88,9 @@ def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster
     starts = (e.t for e in cluster.events if e.service == component and e.action == "start" and e.t < t)
     started = max(starts, default=-math.inf)
     return any(
-        end.component == component and end.since - MOMENT_S <= t <= end.until and started < end.revert_began
+        end.component in (component, ALL_SERVERS)
+        and end.since - MOMENT_S <= t <= end.until
+        and started < end.revert_began
         for end in ordered
     )
 

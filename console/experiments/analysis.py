@@ -212,7 +212,7 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
         return f"{failed[0].criterion} did not hold: {failed[0].actual}"
     if state.deviated:
         return f"the hypothesis did not hold after the method: {state.deviated}"
-    if state.began is not None and not state.steady_after:
+    if state.began is not None and not state.steady_after and not state.has_ruined_lab:
         return f"no steady state after the revert: {'; '.join(state.unsteady_after)}"
     return ""
 

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 import msgspec
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
+from console.faults.fault_catalogue import FAULTS
 from console.model.cluster import ClientComplaint, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, judge_components
@@ -256,6 +257,11 @@ class RunState:
         if self.revert_began is None:
             return ordered
         return [end._replace(revert_began=self.revert_began) for end in ordered]
+
+    @property
+    def has_ruined_lab(self) -> bool:
+        """Whether the revert of this run is a fresh lab, which shows nothing of the run's cluster any more."""
+        return any(FAULTS[injection.kind].destroys_data for injection in self.injections)
 
     def judge_check(self) -> CheckState | None:
         """Return the check with its verdict on the time of the fault, which needs operations that met it."""

@@ -26,6 +26,7 @@ from console.model.experiment import (
     Step,
 )
 from console.model.quantity import parse_quantity
+from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 from console.model.text import find_nearest
 
 from . import criteria, load_ramp
@@ -64,6 +65,7 @@ KNOWN_FIELDS = {
     "canary",
     "consistency",
     "widens",
+    "lab",
 }
 FILL_IN = "FILL IN"  # the value of fields that an import could not fill
 STALE_READS = "stale-reads"  # a value of `consistency`
@@ -254,6 +256,7 @@ class _Checker:
             self.add_problem("consistency", f"{asked!r} is not one of true, false, {STALE_READS}")
         self._check_abort_conditions()
         self._check_limits()
+        self._read_lab()
         for n, file in enumerate(self._read_texts("files")):
             if not text_file.has_file(Path(self.document.source).parent / file):
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
@@ -319,6 +322,13 @@ class _Checker:
             self._check_known("steady_state/", limits, limit_names)
         elif not all(isinstance(v, (int, float)) and not isinstance(v, bool) for v in limits.values()):
             self.add_problem("steady_state", "limits are numbers")
+
+    def _read_lab(self) -> ScratchSpec | None:
+        try:
+            return parse_lab_block(self.own_block["lab"]) if "lab" in self.own_block else None
+        except ScratchSpecError as error:
+            self.add_problem("lab", str(error))
+            return None
 
     def _read_max_targets(self) -> int | None:
         blast = self.own_block.get("blast_radius")
@@ -463,6 +473,7 @@ class _Checker:
             consistency=bool(own_block.get("consistency") or metrics & criteria.CHECK_METRICS.keys()),
             stale_reads=own_block.get("consistency") == STALE_READS,
             widens=str(own_block.get("widens") or ""),
+            lab=self._read_lab(),
             runtime=self.runtime,
             context={name: tuple(own_block[name]) for name in CONTEXT_LABELS if own_block.get(name)},
         )

@@ -10,6 +10,7 @@ STOP_GRACE_S = 30.0  # a real TiKV needs up to 25 s to stop in order
 MIN_FREE_MB = 2048  # space on a disk that a disk fill must leave free
 # kB/s x ms: the write rate of `disk-slow` and the delay of each call that stand for each other.
 DISK_RATE_TIMES_DELAY = 40960.0
+_ONLY_IN_SCRATCH = "Only in a scratch lab; the revert replaces it by a fresh one."
 _STORE_OR_PD = (Role.STORE, Role.PD)
 _ANY_SERVER = (*_STORE_OR_PD, *PLAIN_ROLES)
 _DIRECTION_PARAM = Param("direction", 2, 0, 2, "", "0 into the target, 1 out of it, 2 both")
@@ -454,6 +455,38 @@ _ALL_FAULTS = (
         targets=(Role.LOAD,),
         failure_type="error",
         takes_away=False,
+    ),
+    Fault(
+        kind=FaultWord.LYING_DISK,
+        family="data",
+        title="Lying disk",
+        signature="the store dies and starts again; alone it may panic, and a majority loses acknowledged writes",
+        help=f"The store loses its power, and its disk the last seconds of synced writes. {_ONLY_IN_SCRATCH}",
+        targets=(Role.STORE,),
+        params=(Param("seconds", 5, 0, 30, "s", "of writes that are lost; 0: an honest disk"),),
+        destroys_data=True,
+    ),
+    Fault(
+        kind=FaultWord.SNAPSHOTS_FULL,
+        family="data",
+        title="Snapshots full",
+        signature="nothing until a replica needs a snapshot; then it is not made or not received, and TiKV may panic",
+        help=f"The store's folder of snapshots is full, and the rest of its disk is not. {_ONLY_IN_SCRATCH}",
+        targets=(Role.STORE,),
+        failure_type="resource",
+        takes_away=False,
+        destroys_data=True,
+    ),
+    Fault(
+        kind=FaultWord.DAMAGED_FILE,
+        family="data",
+        title="Damaged file",
+        signature="the store dies and starts again, and ends itself when it reads the damage",
+        help=f"The store is killed, and starts with a damaged file. {_ONLY_IN_SCRATCH}",
+        targets=(Role.STORE,),
+        params=(Param("table", 0, 0, 1, "", "0: the newest file of Raft's log; 1: RocksDB's largest table"),),
+        failure_type="error",
+        destroys_data=True,
     ),
     Fault(
         kind=FaultWord.QUORUM_LOSS,

@@ -124,6 +124,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
     works_everywhere: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
+    extra_revert_s: ClassVar[float] = 0.0  # that its revert may take beyond the usual deadline
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
     def __init__(self, spec: Fault | None = None) -> None:

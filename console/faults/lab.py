@@ -257,6 +257,10 @@ class Lab(ABC):
         """Drop the answer to a question, so that the next caller asks again."""
         self._answers.pop(question, None)
 
+    def forget_answers(self) -> None:
+        """Drop all answers, because the cluster has been replaced."""
+        self._answers.clear()
+
     def start_cleanup(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start to remove a helper container; `close` waits for it even if the caller was cancelled."""
         task = asyncio.create_task(work)

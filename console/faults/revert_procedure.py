@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from contextlib import nullcontext
+from dataclasses import dataclass, replace
 from typing import Any
 
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
@@ -22,6 +23,7 @@ from .lab import Lab, read_loop_time
 from .own_load import find_kind
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
+from .scratch.record import lock_lab
 
 MAX_ATTEMPTS = 3  # for a revert that the engine answers with an error
 MAX_PAUSE_S = 2.0
@@ -238,7 +240,9 @@ async def _undo_and_verify(
     lab = recorder.lab
     undo = read_undo(injection)
     try:
-        error = await _try_undo(lab, kind, undo, pace)
+        # In a scratch lab, no revert starts a server while another one replaces them all.
+        async with nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True):
+            error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
         if error is not None and error.away:
             end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
             reason = f"{error}; trying again until the engine answers; this fault {end}"

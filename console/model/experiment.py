@@ -12,6 +12,7 @@ from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
+from .scratch import ScratchSpec
 from .vocabulary import Complaint
 
 FAILED_AT_ONCE = "failed at once"
@@ -247,6 +248,7 @@ class Experiment:
     consistency: bool = False  # whether the consistency check runs from the baseline to the recovery
     stale_reads: bool = False  # whether that check reads from followers during the fault, so that it has to fail
     widens: str = ""  # title of the smaller experiment that must be confirmed first
+    lab: ScratchSpec | None = None  # the scratch lab that it needs; None if it runs on any cluster
     runtime: Runtime = Runtime()
     context: Mapping[str, tuple[str, ...]] = field(default_factory=lambda: EMPTY_MAPPING)  # by `CONTEXT_LABELS`
 

@@ -55,6 +55,7 @@ class Fault:
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
     # It keeps PD's scheduling busy and harms no server, so it runs beneath other faults and counts as no target.
     is_background: bool = False
+    destroys_data: bool = False  # it is offered in a scratch lab alone, and its revert is a fresh lab
     mechanism: str = ""  # how a platform causes it
 
     @property

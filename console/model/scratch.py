@@ -121,6 +121,21 @@ class ScratchSpec:
         return "".join(f"{line}\n" for table in sorted(lines_by_table) for line in lines_by_table[table])
 
 
+def parse_lab_block(block: object) -> ScratchSpec:
+    """Read the field `lab` of an experiment. Raises ScratchSpecError."""
+    if not isinstance(block, Mapping) or not set(block) <= {"stores", "version", "set"}:
+        raise ScratchSpecError("expected some of stores, version and set, as in {stores: 3}")
+    stores = block.get("stores", DEFAULT_STORES)
+    settings = block.get("set", [])
+    if not isinstance(stores, int) or isinstance(stores, bool):
+        raise ScratchSpecError("stores is a whole number")
+    if not isinstance(settings, list) or not all(isinstance(setting, str) for setting in settings):
+        raise ScratchSpecError(f"set is a list of texts, each {SETTING_FORM}")
+    spec = ScratchSpec(stores, str(block.get("version", "")), tuple(settings))
+    spec.check()
+    return spec
+
+
 def parse_setting(text: str) -> ServerSetting:
     """Read `tikv0:raftstore.KEY=VALUE`. Without a server it is for all stores. Raises ScratchSpecError."""
     found = _SETTING_PATTERN.fullmatch(text)

@@ -168,6 +168,9 @@ class FaultWord(StrEnum):
     CORRUPT_RECORD = "corrupt-record"
     CLOCK_SKEW = "clock-skew"
     CUT_BETWEEN = "cut-between"
+    LYING_DISK = "lying-disk"
+    SNAPSHOTS_FULL = "snapshots-full"
+    DAMAGED_FILE = "damaged-file"
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +229,22 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
             "only its writer knows the correct content of a record; a damaged record points to the disk of its store",
             "the record does not match the checksum that its writer stored",
             unseen=True,
+        ),
+        FaultWord.LYING_DISK: SameAs(
+            FaultWord.KILL,
+            "the store dies and starts again; what it has forgotten shows only to a client that knows what it wrote",
+            "the consistency check finds lost writes, or the store panics over a commit index beyond its log",
+        ),
+        FaultWord.SNAPSHOTS_FULL: SameAs(
+            FaultWord.CRASH,
+            "nothing shows until a replica needs a snapshot; the store that fails to make one panics",
+            'its log says "No space left on device", although PD reports free space',
+            unseen=True,
+        ),
+        FaultWord.DAMAGED_FILE: SameAs(
+            FaultWord.CRASH,
+            "the store ends itself when it reads the damage, or finds its log shorter than its data",
+            "its log names a checksum or a corruption before its last words",
         ),
         FaultWord.CLOCK_SKEW: SameAs(
             FaultWord.ISOLATE_PD,

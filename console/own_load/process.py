@@ -90,18 +90,22 @@ class OwnLoadProcess:
             self._report(LoadPhase.STARTING)
             await self._keys.claim()
             try:
-                await self._keys.create(with_bank=False)
-                await self._run_until_stopped(self._traffic.write_records())
-                self._traffic.take_tick()
-                self._report(LoadPhase.RUNNING)
-                await self._run_until_stopped(
-                    self._traffic.run(), self._keep_reporting(), self._obey_faults(), self._keys.keep_spreading()
-                )
+                async with self._keys.hold_lab(self.stop):
+                    await self._send_requests()
             finally:
                 self._report(LoadPhase.FINISHING)
                 await self._remove_records()
         finally:
             self._files.remove_all(self._order.run)
+
+    async def _send_requests(self) -> None:
+        await self._keys.create(with_bank=False)
+        await self._run_until_stopped(self._traffic.write_records())
+        self._traffic.take_tick()
+        self._report(LoadPhase.RUNNING)
+        await self._run_until_stopped(
+            self._traffic.run(), self._keep_reporting(), self._obey_faults(), self._keys.keep_spreading()
+        )
 
     async def _run_until_stopped(self, *works: Coroutine[Any, Any, object]) -> None:
         """Run these until one of them ends, or the load is stopped."""

@@ -86,6 +86,11 @@ def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     assert judgement.checked > MIN_TESTED_OPERATIONS
 
 
+def test_disks_that_lie_together_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(TARGETS_BY_ACT, FaultWord.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
+    assert check(FaultWord.LYING_DISK)[0].judgement.verdict is Verdict.VIOLATED
+
+
 def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS)
     assert state.judgement.unknown > 0

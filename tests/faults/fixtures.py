@@ -30,7 +30,8 @@ from .journal_file import kill_watchdog
 from .shell import Shell, open_shell
 
 PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
-KINDS = PLATFORMS["docker"].kinds
+ALL_KINDS = PLATFORMS["docker"].kinds
+KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.destroys_data}  # those of any lab in Docker
 
 
 def build_monitored_cluster() -> Cluster:

@@ -13,7 +13,7 @@ from console.session import game_master
 from tests import unhurried
 
 from .bed import Bed
-from .fixtures import KINDS, Sessions
+from .fixtures import ALL_KINDS, Sessions
 from .journal_file import find_watchdog, list_steps, map_states, read_revert_reason
 from .shell import Shell
 
@@ -131,7 +131,11 @@ async def test_looking(bed: Bed, shell: Shell) -> None:
     """`faults` and `status` describe a healthy cluster."""
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == 0, faults.err
-    assert {f["kind"] for f in faults.data} == {*KINDS, *DockerPlatform().missing, game_master.GAME_MASTER_SPEC.kind}
+    assert {f["kind"] for f in faults.data} == {
+        *ALL_KINDS,
+        *DockerPlatform().missing,
+        game_master.GAME_MASTER_SPEC.kind,
+    }
     assert all(f["available"] or f["reason"] for f in faults.data)
     status = await shell.run("status", *shell.cluster_options, "--wait", "30", "--json", module=unhurried.MODULE_NAME)
     assert (status.code, status.data["level"]) == (0, "GREEN"), status.out

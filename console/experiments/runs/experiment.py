@@ -26,6 +26,8 @@ from console.experiments.runtime_block import is_dry, read_runtime
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
+from console.faults.scratch.evidence import format_place
+from console.faults.scratch.record import ScratchRecord
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
 from console.model.correlation import use_correlation_id
@@ -34,6 +36,7 @@ from console.model.data_folder import make_private_folder
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
 from console.model.incident import Incident
+from console.model.platform import PlatformError
 from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
 from console.observe.instance_facts import ENVIRONMENT_LABEL
@@ -273,12 +276,16 @@ async def _run_and_store(
     ]
     state = execution.state
     seen(state)
+    scratch = await _find_scratch(session)
+    has_own_lab = scratch is not None and scratch.is_temporary
     if unusable:
         state.refusal = Refusal("INVALID", unusable)
+    elif experiment.lab is not None and not has_own_lab:
+        state.refusal = Refusal("OWN_LAB", "it describes a scratch lab, which only `experiment run` starts for it")
     elif (disarmed := find_disarmed_refusal(session, experiment)) is not None:
         state.refusal = disarmed  # a campaign needs a run, by which it is interrupted and later resumed
         await audit_refusal(session, experiment, disarmed)
-    elif not await _may_widen(db, experiment):
+    elif not has_own_lab and not await _may_widen(db, experiment):
         smaller = experiment.widens or experiment.title
         state.refusal = Refusal(
             "BLAST_RADIUS", f"{experiment.max_targets} targets only after {smaller!r} was confirmed with fewer"
@@ -300,7 +307,7 @@ async def _run_and_store(
         began_wall=began,
         ended_wall=time.time(),
         environments=await context.list_environments(),
-        rerun_command=_build_rerun_command(session, experiment, _name_source(experiment)),
+        rerun_command=_build_rerun_command(session, experiment, _name_source(experiment), scratch),
         how=_describe_conditions(session),
         record=str(record.path) if record else "",
     )
@@ -324,8 +331,17 @@ async def _run_and_store(
 
 async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -> None:
     evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
-    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE)
+    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, await _find_scratch(session))
     await asyncio.to_thread(write_archive, folder, run, remove_inline_secrets(run.experiment.raw), command, evidence)
+
+
+async def _find_scratch(session: Session) -> ScratchRecord | None:
+    actor = session.components.actor
+    assert actor is not None, "an experiment needs something to act through"
+    try:
+        return await actor.lab.find_scratch()
+    except PlatformError:  # The guard reports a platform that does not answer.
+        return None
 
 
 def _name_source(experiment: Experiment) -> str:
@@ -334,11 +350,15 @@ def _name_source(experiment: Experiment) -> str:
     return experiment.name if own is not None and str(own) == experiment.source else experiment.source
 
 
-def _build_rerun_command(session: Session, experiment: Experiment, source: str) -> str:
+def _build_rerun_command(session: Session, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
     words = ["chaos-console experiment run", shlex.quote(source)]
     if session.components.embedded:
         words += ["--sim", *_build_seed_option(session), f"--speed {session.components.clock.speed:g}"]
+    elif scratch is not None and scratch.is_temporary:
+        words.append(format_place(scratch))
+    elif scratch is not None:
+        words.append("--live")
     else:
         words += ["--live", f"--project {shlex.quote(session.components.project)}"]
     words += list_runtime_options(experiment)

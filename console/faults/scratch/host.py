@@ -5,8 +5,11 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import NamedTuple
 
+from console.model.fault import Availability
 from console.model.scratch import ScratchSpec
+from console.observe.instance_facts import InstanceFacts
 
+from ..lab import Lab
 from .record import ScratchRecord
 
 
@@ -51,3 +54,19 @@ class ScratchHost(ABC):
     @abstractmethod
     def format_option(self, record: ScratchRecord) -> str:
         """Return the option by which `up --scratch` and `experiment run` make a lab in the same place."""
+
+    @abstractmethod
+    def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
+        """Return whether an instance is one that `start_servers` has made, and not only named like one."""
+
+    @abstractmethod
+    async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
+        """Run a script for `sh` in the data folder of a server, which may be frozen or down. Returns its output."""
+
+    async def check_full_folder(self) -> Availability:
+        """Return whether `provide_full_folder` works here."""
+        return Availability(True)
+
+    @abstractmethod
+    async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
+        """Return a folder on a full file system, as the server sees it. It lasts as long as the server's data."""

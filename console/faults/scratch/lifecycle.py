@@ -18,7 +18,7 @@ from console.tikv.pd_client import PdClient, use_fixed_members
 from ..lab import read_loop_time
 from ..platform import load_platform
 from .host import ScratchHost
-from .readiness import advance_lab, list_unknown_keys
+from .readiness import advance_lab, list_unknown_keys, read_versions
 from .record import ScratchRecord, choose_ports, lock_lab, write_record
 
 READY_TIMEOUT_S = 240.0
@@ -76,9 +76,10 @@ async def build_lab(
         await _wait_until_ready(record, pd, tell, timeout_s)
         if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
             raise PlatformError(f"the servers do not know the setting {join_words(unknown[:3])}")
+        versions = await read_versions(pd)
     finally:
         await pd.close()
-    return write_record(replace(record, is_ready=True))
+    return write_record(replace(record, versions=versions, is_ready=True))
 
 
 async def _wait_until_ready(record: ScratchRecord, pd: PdClient, tell: ProgressListener, timeout_s: float) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_whole
 from console.model.scratch import ScratchSpec
+from console.model.text import clean_line
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import RegionRoute, parse_region
 from console.tikv.region_answers import is_learner
@@ -113,3 +114,17 @@ def _has_key(config: object, key: str) -> bool:
             return False
         config = table[part]
     return True
+
+
+async def read_versions(pd: PdClient) -> dict[str, str]:
+    """Return the version and the commit of PD and of TiKV, as PD tells them."""
+    members = read_list(read_mapping((await pd.ask_any("GET", "/members")).body).get("members"))
+    rows = read_list(read_mapping((await pd.ask_any("GET", "/stores")).body).get("stores"))
+    stores = [read_mapping(row).get("store") for row in rows]
+    return {"pd": _describe_builds(members, "binary_version"), "tikv": _describe_builds(stores, "version")}
+
+
+def _describe_builds(servers: Sequence[object], version_key: str) -> str:
+    rows = map(read_mapping, servers)
+    builds = {f"{row.get(version_key) or 'unknown'} (commit {row.get('git_hash') or 'unknown'})" for row in rows}
+    return clean_line(", ".join(sorted(builds)), 200)

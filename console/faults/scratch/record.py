@@ -10,7 +10,7 @@ import random
 import re
 import secrets
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import msgspec
@@ -20,11 +20,14 @@ from console.boundary.text_file import read_file
 from console.model.data_folder import make_private_folder
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.observe.supervised_source import run_meanwhile
 from console.settings import get_state_dir
 
 SCRATCH_FOLDER = "scratch"  # in the data folder
 NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")
 LOCK_POLL_S = 0.1
+WANTED_POLL_S = 0.5
+WANTED_FILE = "wanted"  # in the folder of a lab; a process that waits for its sole lock keeps touching it
 # Above TiKV's usual ports, and below those that the kernel hands out while a server is down.
 _PORTS = range(21_000, 23_000)
 
@@ -49,6 +52,7 @@ class ScratchRecord(msgspec.Struct, frozen=True):
     generation: int = 0  # counts how often it was made anew
     is_ready: bool = False  # this generation has come up in full
     is_ending: bool = False  # it is being removed, so no revert makes it anew
+    versions: dict[str, str] = {}  # of `pd` and of `tikv`, as PD has told them
     instances: tuple[str, ...] = ()  # the ids that the platform gave to the servers of this generation
 
     @property
@@ -131,25 +135,62 @@ def write_record(record: ScratchRecord) -> ScratchRecord:
 
 
 @contextlib.asynccontextmanager
-async def lock_lab(name: str) -> AsyncIterator[ScratchRecord | None]:
-    """Yield the present record of a lab, while no other task or process makes the lab anew or removes it."""
-    try:
-        folder = os.open(get_lab_folder(name), os.O_RDONLY | os.O_DIRECTORY)
-    except FileNotFoundError:
+async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[ScratchRecord | None]:
+    """Yield the present record of a lab, while nobody else makes it anew or removes it. Yields None for any other name.
+
+    Args:
+        is_shared: The caller only uses the lab, as others may at the same time.
+    """
+    folder = None
+    if NAME_PATTERN.fullmatch(name):
+        with contextlib.suppress(FileNotFoundError):
+            folder = os.open(get_lab_folder(name), os.O_RDONLY | os.O_DIRECTORY)
+    if folder is None:
         yield None
         return
     try:
-        while not try_lock(folder):  # noqa: ASYNC110 - the holder may be another process
+        while not try_lock(folder, is_shared=is_shared):
+            if not is_shared:
+                with contextlib.suppress(OSError):  # The holder may just have removed the lab.
+                    (get_lab_folder(name) / WANTED_FILE).touch()
             await asyncio.sleep(LOCK_POLL_S)
         yield read_record(name)
     finally:
         os.close(folder)
 
 
-def try_lock(descriptor: int) -> bool:
+@contextlib.asynccontextmanager
+async def use_lab(name: str, stop: Callable[[], None]) -> AsyncIterator[None]:
+    """Hold off the end of a scratch lab during a block, and call `stop` when somebody waits for that end.
+
+    A check that went on in a fresh lab would find all its writes lost.
+    """
+
+    async def watch() -> None:
+        touched_at = _read_wanted_at(name)
+        while _read_wanted_at(name) == touched_at:  # noqa: ASYNC110 - another process touches the file
+            await asyncio.sleep(WANTED_POLL_S)
+        stop()
+
+    async with lock_lab(name, is_shared=True) as record:
+        if record is None:
+            yield
+            return
+        async with run_meanwhile("end of the scratch lab", watch()):
+            yield
+
+
+def _read_wanted_at(name: str) -> int | None:
+    try:
+        return (get_lab_folder(name) / WANTED_FILE).stat().st_mtime_ns
+    except OSError:
+        return None
+
+
+def try_lock(descriptor: int, *, is_shared: bool = False) -> bool:
     """Lock a file until it is closed or its process dies; return False if somebody else has the lock."""
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     return True

@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from console.faults.lab import Lab, Machine, build_tls
+from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LastWords
 from console.model.finite_number import parse_whole
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
@@ -96,6 +97,13 @@ class DockerLab(Lab):
         info = await self.compose.engines[host].read_info()
         clock = _parse_time(str(info.get("SystemTime", "")))
         return 0.0 if clock is None else clock - (asked + time.time()) / 2
+
+    async def find_scratch(self) -> ScratchRecord | None:
+        """The engine has chosen the ids of the containers, so no other cluster can be given them."""
+        record = read_record(self.project)
+        if record is None or not any(c.id in record.instances for c in await self.list_instances()):
+            return None
+        return record
 
     async def count_cores(self) -> int | None:
         return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))

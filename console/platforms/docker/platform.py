@@ -11,6 +11,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
 from console.faults.process import build_process_kinds
+from console.faults.scratch.kinds import RUINING_KINDS
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
 
@@ -25,6 +26,7 @@ from .faults.overload import WORKLOAD_KINDS
 from .faults.resource import RESOURCE_KINDS
 from .faults.shaping import SHAPING_KINDS
 from .lab import DockerLab
+from .scratch_host import DockerScratchHost
 
 _ENGINE_SCHEMES = ("unix", "tcp", "http", "https", "ssh", "npipe", "http+unix")
 _PROCESS_MECHANISMS = {
@@ -50,6 +52,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     DiskHang(),
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
+    *RUINING_KINDS,
     *WORKLOAD_KINDS,
     *DATA_KINDS,
 )
@@ -57,6 +60,8 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
 
 class DockerPlatform(Platform[DockerLab]):
     """Docker, and Podman by its Docker-compatible service."""
+
+    scratch_host = DockerScratchHost()
 
     def __init__(self) -> None:
         super().__init__(KINDS, MISSING_KINDS)

@@ -14,11 +14,14 @@ from pathlib import Path
 
 import psutil
 
+from console.faults.lab import Lab
 from console.faults.scratch.host import ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
 from console.model.component import natural_sort_key
+from console.model.fault import Availability
 from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.scratch import MEMBER_NAMES, VERSION_PATTERN, ScratchSpec
+from console.observe.instance_facts import InstanceFacts
 
 from .discovery import KEPT_VARIABLES, LOOPBACK_HOST
 from .lab import MAX_LOG_BYTES
@@ -34,6 +37,13 @@ END_POLL_S = 0.05
 _KINDS = ("pd", "tikv")
 # The shell ends at once, so that the server is nobody's child and outlives the console.
 _START = 'cd "$1"; output=$2; shift 2; "$@" >>"$output" 2>&1 &'
+# A mount in a namespace of its own needs no root, and ends with the process that holds it. The store reaches it through
+# that process's root folder. The holder names the folder as its data, and so is killed with the lab.
+_TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
+_HOLD_MOUNT = """set -e; folder=${1#*=}; mount -t tmpfs -o size=4k tmpfs "$folder"
+head -c 4096 /dev/zero >"$folder/filler"; echo $$; exec >/dev/null 2>&1
+while [ -e "$folder/filler" ]; do sleep 1; done"""
+_START_HOLDER = '''pid=$(unshare -Urm sh -c "$2" full-folder "--data-dir=$1" &); [ "$pid" ] && echo "$pid"'''
 
 
 class ProcessScratchHost(ScratchHost):
@@ -74,6 +84,28 @@ class ProcessScratchHost(ScratchHost):
     def format_option(self, record: ScratchRecord) -> str:
         folders = {os.path.dirname(program) for program in record.programs.values()}
         return f"--programs {shlex.quote(folders.pop())}" if len(folders) == 1 else "--programs"
+
+    def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
+        data_option = f"--data-dir={get_data_folder(record, target.service)}"
+        return target.service in record.spec.server_names and data_option in target.command
+
+    async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
+        folder = str(get_data_folder(record, server))
+        return await asyncio.to_thread(run_as, get_own_user(), f'cd "$1" || exit\n{script}', [folder])
+
+    async def check_full_folder(self) -> Availability:
+        try:
+            await asyncio.to_thread(run_as, get_own_user(), _TRY_MOUNT)
+        except PlatformError as error:
+            reason = f"this user cannot mount a tmpfs in a namespace of its own ({error})"
+            return Availability(False, reason, "start the scratch lab as root, or with --docker")
+        return Availability(True)
+
+    async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
+        folder = get_data_folder(record, f"{server}.full")
+        folder.mkdir(exist_ok=True)
+        holder = await asyncio.to_thread(run_as, get_own_user(), _START_HOLDER, [str(folder), _HOLD_MOUNT])
+        return f"/proc/{int(holder)}/root{folder}"
 
 
 def get_data_folder(record: ScratchRecord, server: str) -> Path:

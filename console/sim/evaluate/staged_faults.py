@@ -17,6 +17,7 @@ from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
+from console.sim.physics.ruin import damage_raft_log, fill_snapshot_folder
 from console.sim.physics.world import World
 
 from .staged_changes import (
@@ -26,6 +27,7 @@ from .staged_changes import (
     add_moderate_load,
     add_placement_conflict,
     build_load_act,
+    build_ruin_act,
     build_shuffle_act,
     build_start,
     combine_undos,
@@ -37,6 +39,7 @@ from .staged_changes import (
     limit_memory,
     limit_memory_tightly,
     limit_store_moves,
+    lose_synced_writes,
     remove_labels,
     skew_clock,
     slow_disk,
@@ -294,6 +297,9 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.MISSING_LABEL: remove_labels,
     FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect
     FaultWord.CORRUPT_RECORD: do_nothing,  # only its writer reads it
+    FaultWord.LYING_DISK: lose_synced_writes,
+    FaultWord.SNAPSHOTS_FULL: build_ruin_act(fill_snapshot_folder),
+    FaultWord.DAMAGED_FILE: build_ruin_act(damage_raft_log),
     FaultWord.CLOCK_SKEW: skew_clock,
     FaultWord.OVERLOAD: build_load_act(128, hot=False),
     FaultWord.HOT_KEYS: build_load_act(64, hot=True),

@@ -18,6 +18,7 @@ _SNAPSHOT_ERROR = (
     'unexpected error: Store(Other("[components/raftstore/src/store/peer_storage.rs:564]: '
     'failed to get snapshot after 5 times")), raft_id: 56, region_id: 54'
 )
+DAMAGED_LOG_ERROR = "[region 54] 56 log at recorded commit index [6] 912 doesn't exist, may lose data"
 _GO_PANIC = (
     "panic: runtime error: invalid memory address or nil pointer dereference",
     "[signal SIGSEGV: segmentation violation code=0x1 addr=0x18 pc=0x1f3a2c4]",
@@ -28,14 +29,14 @@ _GO_PANIC = (
 )
 
 
-def panic(engine: SimEngine, container: SimContainer) -> None:
+def panic(engine: SimEngine, container: SimContainer, message: str = _SNAPSHOT_ERROR) -> None:
     """Let a server that runs panic. Its restart policy applies."""
     if not container.running:
         return
     if isinstance(container.process, StoreNode):
         backtrace = "".join(f"{frame:4}: <unknown>\n" for frame in range(BACKTRACE_FRAMES))
         fields = f"[backtrace={json.dumps(backtrace)}] [location=raft-rs/src/raft.rs:701] [thread_name=raftstore-1-0"
-        container.process.write_log("FATAL", f"lib.rs:481] [{json.dumps(_SNAPSHOT_ERROR)}] {fields}")
+        container.process.write_log("FATAL", f"lib.rs:481] [{json.dumps(message)}] {fields}")
         engine.end_process(container, TIKV_PANIC_CODE)
         return
     for line in _GO_PANIC:

@@ -355,24 +355,24 @@ class Engine:
         # After a time-out the engine may still create the container, and then nobody would remove it.
         return await self._call(f"create {name}", work, urgent=True, deadline_s=CREATE_FACTOR * self.deadline_s)
 
-    async def remove(self, container: str) -> None:
+    async def remove(self, container: str, *, with_volumes: bool = False) -> None:
         """Remove a container, running or not; a missing one is no error.
 
         If the engine closes the connection, the call is repeated once, because nobody may come back to remove the
         container later.
         """
         try:
-            await self._remove(container)
+            await self._remove(container, with_volumes)
         except EngineError as error:
             if not error.away or self._closed:
                 raise
-            await self._remove(container)
+            await self._remove(container, with_volumes)
 
-    async def _remove(self, container: str) -> None:
+    async def _remove(self, container: str, with_volumes: bool) -> None:
         try:
             await self._call(
                 f"remove {shorten_id(container)}",
-                lambda api: api.remove_container(container, force=True, v=False),
+                lambda api: api.remove_container(container, force=True, v=with_volumes),
                 urgent=True,
             )
         except EngineError as error:
@@ -414,6 +414,33 @@ class Engine:
             if error.missing:
                 return None
             raise
+
+    async def pull(self, image: str) -> None:
+        """Download an image."""
+
+        def work(api: docker.APIClient) -> None:
+            for step in api.pull(image, stream=True, decode=True):
+                if step.get("error"):
+                    raise EngineError(str(step["error"]))
+
+        await self._call(f"pull {image}", work, deadline_s=BUILD_TIMEOUT_S)
+
+    async def create_network(self, name: str) -> None:
+        """Create a bridge network, unless one has that name."""
+        try:
+            await self.inspect_network(name)
+        except EngineError as error:
+            if not error.missing:
+                raise
+            await self._call(f"create the network {name}", lambda api: api.create_network(name), urgent=True)
+
+    async def remove_network(self, name: str) -> None:
+        """Remove a network; a missing one is no error."""
+        try:
+            await self._call(f"remove the network {name}", lambda api: api.remove_network(name), urgent=True)
+        except EngineError as error:
+            if not error.missing:
+                raise
 
     async def inspect_network(self, name: str) -> dict[str, Any]:
         """Return the answer to `GET /networks/{name}`."""

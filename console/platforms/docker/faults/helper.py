@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, NotRequired
 
@@ -60,6 +61,8 @@ class HelperSpec:
     cgroup_parent: str = ""
     sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
     sees_processes_of: str = ""  # the container whose process namespace it enters
+    shell_image: str = ""  # another image than the helper's, whose shell runs the command
+    tmpfs: Mapping[str, str] | None = None  # the options of each, by its path
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
@@ -92,7 +95,10 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
         host["CgroupnsMode"] = "host"
     if spec.sees_processes_of:
         host["PidMode"] = f"container:{spec.sees_processes_of}"
-    return {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
+    if spec.tmpfs:
+        host["Tmpfs"] = dict(spec.tmpfs)
+    config = {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
+    return {**config, "Entrypoint": ["/bin/sh", "-c"]} if spec.shell_image else config
 
 
 async def start_helper(lab: DockerLab, undo: HelperUndo, spec: HelperSpec) -> None:
@@ -124,7 +130,7 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
     labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)
     creating = asyncio.create_task(
-        engine.create(name, HELPER_IMAGE, list(command), _build_container_config(spec, labels))
+        engine.create(name, spec.shell_image or HELPER_IMAGE, list(command), _build_container_config(spec, labels))
     )
     try:
         await asyncio.shield(creating)

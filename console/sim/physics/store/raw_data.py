@@ -171,6 +171,11 @@ class RawData:
                 uncopied.popleft()
         self._set_value(key, value)
 
+    def set_back(self, region: Region, earlier: Mapping[bytes, bytes]) -> None:
+        """Let a region forget all that it has committed since `committed` was as in `earlier`."""
+        for key in [key for key in {*self.committed, *earlier} if region.holds(key)]:
+            self._set_value(key, earlier.get(key))
+
     def _set_value(self, key: bytes, value: bytes | None) -> None:
         for lost in self._lost.values():
             lost.pop(key, None)

@@ -1,0 +1,35 @@
+title: "The usual lease serves no stale read"
+description: >-
+  The control of finding-stale-read: the same cut, with the usual lease and election timeout.
+tags: [tikv, finding]
+method:
+  - type: action
+    name: cut-it-off
+    provider:
+      type: python
+      module: console.experiments.chaostoolkit.actions
+      func: inject
+      arguments: {kind: isolate-peers, target: tikv0, duration: 35}
+extensions:
+  - name: chaos-console
+    version: 1
+    experiment_type: Infrastructure
+    scope: db-failure
+    lab:
+      stores: 3
+      set:
+        - raftstore.hibernate-regions=false
+    target_component: tikv0
+    hypothesis: >-
+      When a store is cut off from the other stores, the system should answer no read with an old value.
+    environment: test
+    blast_radius: {max_targets: 1}
+    baseline_s: 5
+    duration: 35
+    steady_state: {latency_ms: 1000}
+    canary: false
+    consistency: true
+    rollback_plan:
+      - revert the injections and verify them
+    success_criteria:
+      - "violations = 0"

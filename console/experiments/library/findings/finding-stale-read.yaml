@@ -1,0 +1,39 @@
+title: "A long lease on one store serves stale reads"
+description: >-
+  A danger of two documented settings. A store compares its lease only with its own election timeout. With both
+  raised on one store, the others elect a new leader while the old one still answers reads. Hibernation is off only
+  to make that election come sooner. The run is expected to be rejected.
+tags: [tikv, finding]
+method:
+  - type: action
+    name: cut-it-off
+    provider:
+      type: python
+      module: console.experiments.chaostoolkit.actions
+      func: inject
+      arguments: {kind: isolate-peers, target: tikv0, duration: 35}
+extensions:
+  - name: chaos-console
+    version: 1
+    experiment_type: Infrastructure
+    scope: db-failure
+    lab:
+      stores: 3
+      set:
+        - raftstore.hibernate-regions=false
+        - tikv0:raftstore.raft-election-timeout-ticks=60
+        - tikv0:raftstore.raft-store-max-leader-lease=50s
+    target_component: tikv0
+    hypothesis: >-
+      When a store is cut off from the other stores, the system should answer no read with an old value.
+    environment: test
+    blast_radius: {max_targets: 1}
+    baseline_s: 5
+    duration: 35
+    steady_state: {latency_ms: 1000}
+    canary: false
+    consistency: true
+    rollback_plan:
+      - revert the injections and verify them
+    success_criteria:
+      - "violations = 0"

@@ -1,0 +1,77 @@
+"""What is kept of a scratch lab when it goes: its versions, its settings, and the ends of its logs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shlex
+from pathlib import Path
+
+from console.boundary import caps
+from console.boundary.text_file import read_file
+from console.model.data_folder import make_private_folder
+from console.model.platform import PlatformError
+from console.model.text import redact_secrets
+from console.settings import get_state_dir
+
+from .host import ScratchHost
+from .lifecycle import get_host
+from .record import ScratchRecord
+
+EVIDENCE_FOLDER = "evidence"  # in the data folder
+LOG_LINES = 500  # of each server
+RUINED_PREFIX = "ruined-"  # of the files of the lab as it was before its last revert
+
+
+def get_evidence_folder(name: str, generation: int) -> Path:
+    """Return the folder that keeps the evidence of one generation of a lab."""
+    return get_state_dir().absolute() / EVIDENCE_FOLDER / f"{name}-{generation}"
+
+
+async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
+    """Return a lab's versions, settings and log ends as redacted texts, by the names of their files.
+
+    If a revert has made the lab anew, the logs of the lab that it replaced are there too.
+    """
+    files = await _read_present(record)
+    for path in sorted(get_evidence_folder(record.name, record.generation - 1).glob("*.log")):
+        with contextlib.suppress(OSError, caps.ExcessError):
+            files[RUINED_PREFIX + path.name] = read_file(path, caps.OWN_FILE).decode(errors="replace")
+    return files
+
+
+async def save_evidence(record: ScratchRecord) -> None:
+    """Write the files of a lab into its folder of evidence. Raises OSError."""
+    folder = get_evidence_folder(record.name, record.generation)
+    make_private_folder(folder.parent)
+    make_private_folder(folder)
+    for name, text in (await _read_present(record)).items():
+        await asyncio.to_thread((folder / name).write_text, text, encoding="utf-8")
+
+
+def format_place(record: ScratchRecord) -> str:
+    """Return the options by which `up --scratch` and `experiment run` make a lab of the same programs."""
+    option = get_host(record).format_option(record)
+    return f"{option} --version {record.spec.version}" if record.spec.version else option
+
+
+def format_up_command(record: ScratchRecord) -> str:
+    """Return the command that starts a lab like this one."""
+    settings = [f"--set {shlex.quote(setting)}" for setting in record.spec.settings]
+    return " ".join(["chaos-console up --scratch", format_place(record), f"--stores {record.spec.stores}", *settings])
+
+
+async def _read_present(record: ScratchRecord) -> dict[str, str]:
+    versions = [f"{server}: {version}" for server, version in sorted(record.versions.items())]
+    files = {"lab.txt": "\n".join([format_up_command(record), *versions, ""])}
+    for server in record.spec.server_names:
+        files[f"{server}.toml"] = record.spec.format_config(server)
+        files[f"{server}.log"] = await _read_log(get_host(record), record, server)
+    return {name: redact_secrets(text) for name, text in files.items()}
+
+
+async def _read_log(host: ScratchHost, record: ScratchRecord, server: str) -> str:
+    try:
+        return await host.read_log_end(record, server, LOG_LINES)
+    except PlatformError as error:
+        return f"The log could not be read: {error}\n"

@@ -1,0 +1,251 @@
+"""The faults that destroy data. They work in a scratch lab alone, and their revert is a fresh lab."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from abc import abstractmethod
+from collections.abc import AsyncIterator
+from shlex import quote
+from typing import Any, ClassVar
+
+from console.model.fault import Availability
+from console.model.platform import PlatformError
+from console.model.text import join_words
+from console.model.vocabulary import FaultWord
+from console.observe.instance_facts import InstanceFacts
+
+from ..fault_catalogue import FAULTS
+from ..kind import (
+    Check,
+    FaultKind,
+    MarkedUndo,
+    NoEffectError,
+    Order,
+    TargetGoneError,
+    build_undo,
+    check_running,
+    finish_despite_cancel,
+)
+from ..lab import Lab, read_loop_time
+from .evidence import get_evidence_folder, save_evidence
+from .lifecycle import READY_TIMEOUT_S, build_lab, get_host
+from .record import ScratchRecord, lock_lab, read_record
+
+NEEDS_SCRATCH = "it destroys data, so it is offered only in a scratch lab, which the console has made for itself"
+SCRATCH_REMEDY = "chaos-console up --scratch"
+DAMAGE_BYTES = 64
+DAMAGE_OFFSET = 4096  # behind the header of a file, and before the end of what a young store has written
+# Each script runs in the data folder of a store. It leaves what it has done in `$note`, beside that folder.
+_SCRIPT_START = 'set -e; note="$PWD.note"; earlier="$PWD.earlier"\n'
+_COPY_DATA = 'rm -rf "$earlier"; cp -a . "$earlier"'
+_PUT_COPY_BACK = 'rm -rf ./*; mv "$earlier"/* .; rmdir "$earlier"'
+_FIND_RAFT_LOG = "ls raft-engine/*.raftlog 2>/dev/null | tail -n 1"
+_FIND_TABLE = "ls -S db/*.sst 2>/dev/null | head -n 1"
+_DAMAGE_FILE = f"""size=$(wc -c <"$file"); offset=$((size / 4))
+[ $offset -le {DAMAGE_OFFSET} ] || offset={DAMAGE_OFFSET}
+show() {{ dd if="$file" bs=1 skip=$offset count={DAMAGE_BYTES} 2>/dev/null | od; }}
+before=$(show)
+dd if=/dev/urandom of="$file" bs=1 seek=$offset count={DAMAGE_BYTES} conv=notrunc 2>/dev/null
+[ "$(show)" = "$before" ] || echo "{DAMAGE_BYTES} bytes of $file are overwritten at $offset" >"$note"
+"""
+_TRY_SNAPSHOT = """if [ ! -L snap ] || head -c 1 /dev/zero 2>/dev/null >snap/trial; then exit 0; fi
+if [ -e snap/trial ]; then rm snap/trial; echo 'its folder of snapshots takes no more byte'; fi"""
+
+
+class RuinUndo(MarkedUndo):
+    """The plan of a fault that ruins a scratch lab."""
+
+    lab: str  # its name
+    generation: int  # of the lab that the fault has met
+    params: dict[str, float]
+
+
+class RuiningKind(FaultKind[Lab, RuinUndo]):
+    """The base of these kinds. It has been reverted when a later generation of its lab is ready."""
+
+    interruptible: ClassVar[bool] = True
+    outlives_instance: ClassVar[bool] = True
+    extra_revert_s: ClassVar[float] = READY_TIMEOUT_S
+
+    @abstractmethod
+    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+        """Carry the fault out. Raises PlatformError, OSError."""
+
+    async def check_availability(self, lab: Lab) -> Availability:
+        if await lab.find_scratch() is None:
+            return Availability(False, NEEDS_SCRATCH, SCRATCH_REMEDY)
+        return Availability(True)
+
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuinUndo:
+        record = await lab.find_scratch()
+        if record is None:
+            raise PlatformError(NEEDS_SCRATCH)
+        if not record.is_ready or record.is_ending:
+            raise PlatformError("the scratch lab is being made or removed")
+        if not get_host(record).has_made(record, target):
+            raise PlatformError(f"{target.service} is none of the stores that the scratch lab was made with")
+        return {
+            **build_undo(target),
+            "id": order.id,
+            "lab": record.name,
+            "generation": record.generation,
+            "params": dict(order.params),
+        }
+
+    async def apply(self, lab: Lab, undo: RuinUndo) -> None:
+        try:
+            await self.ruin_store(lab, undo)
+        except OSError as error:
+            raise PlatformError(str(error)) from error
+
+    async def check_effect(self, lab: Lab, undo: RuinUndo) -> str:
+        if note := await _run_script(lab, undo, '[ ! -f "$note" ] || cat "$note"'):
+            return f"{undo['service']}: {note}"
+        raise NoEffectError(f"the files of {undo['service']} are as they were")
+
+    async def find_end(self, lab: Lab, undo: RuinUndo) -> str:
+        return "" if _require_record(undo).generation == undo["generation"] else "the lab was made anew"
+
+    async def revert(self, lab: Lab, undo: RuinUndo) -> None:
+        if _is_renewed(_require_record(undo), undo):
+            return
+        try:
+            async with lock_lab(undo["lab"]):
+                await self._renew_lab(_require_record(undo), undo)
+        except OSError as error:
+            raise PlatformError(f"the lab could not be made anew: {error}") from error
+        lab.forget_answers()
+
+    async def _renew_lab(self, record: ScratchRecord, undo: RuinUndo) -> None:
+        """Several faults may have ruined one generation, and an earlier revert may have died halfway."""
+        if record.generation == undo["generation"]:
+            await save_evidence(record)
+        if record.is_ending:
+            raise TargetGoneError(f"the lab is removed with its data; {_describe_evidence(undo)}")
+        if not _is_renewed(record, undo):
+            await build_lab(record)
+
+    async def verify(self, lab: Lab, undo: RuinUndo) -> list[Check]:
+        record = _require_record(undo)
+        if not _is_renewed(record, undo):
+            return [Check(False, "the lab has not been made anew", final=False)]
+        servers = {c.service: c for c in await lab.list_instances() if c.running}
+        if missing := [name for name in record.spec.server_names if name not in servers]:
+            return [Check(False, f"the fresh lab lacks {join_words(missing)}", final=False)]
+        fresh = Check(True, f"the lab is a fresh one, without the data of the old; {_describe_evidence(undo)}")
+        return [fresh, *await check_running(lab, build_undo(servers[undo["service"]]))]
+
+    def describe_revert(self, undo: RuinUndo) -> str:
+        return "ALL DATA IS LOST: logs and settings are saved, and then a fresh lab replaces this one"
+
+
+class LyingDisk(RuiningKind):
+    """A loss of power under a disk that has acknowledged syncs which it had not carried out."""
+
+    spec = FAULTS[FaultWord.LYING_DISK].done_by(
+        "a copy of the frozen store's folder; later SIGKILL, the copy in place of the folder, and a start"
+    )
+
+    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+        seconds = undo["params"]["seconds"]
+        # The targets of one request lose their power together, however long each copy has taken.
+        power_loss_at = read_loop_time() + seconds
+        if seconds:
+            await finish_despite_cancel(self._copy_data(lab, undo))
+        await asyncio.sleep(power_loss_at - read_loop_time())
+        restore = _PUT_COPY_BACK if seconds else ":"
+        note = quote(f"it was killed and started, with its data set back by {seconds:g} s")
+        await finish_despite_cancel(_change_while_down(lab, undo, f'{restore}; echo {note} >"$note"'))
+
+    async def _copy_data(self, lab: Lab, undo: RuinUndo) -> None:
+        control = lab.find_control(undo["container"])
+        async with _keep_generation(undo):
+            await control.pause(undo["container"])
+            try:
+                await _run_script(lab, undo, _COPY_DATA)
+            finally:
+                await control.unpause(undo["container"])
+
+
+class FullSnapshots(RuiningKind):
+    """A folder of snapshots on a file system that is full, while the rest of the store has room."""
+
+    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].done_by("its folder `snap` becomes a link to a full tmpfs of 4 kB")
+
+    async def check_availability(self, lab: Lab) -> Availability:
+        record = await lab.find_scratch()
+        return await (get_host(record).check_full_folder() if record else super().check_availability(lab))
+
+    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+        await finish_despite_cancel(self._replace_folder(lab, undo))
+
+    async def _replace_folder(self, lab: Lab, undo: RuinUndo) -> None:
+        async with _keep_generation(undo) as record:
+            full = await get_host(record).provide_full_folder(record, undo["service"])
+            await _run_script(lab, undo, f"rm -rf snap; ln -sn {quote(full)} snap")
+
+    async def check_effect(self, lab: Lab, undo: RuinUndo) -> str:
+        if found := await _run_script(lab, undo, _TRY_SNAPSHOT):
+            return f"{undo['service']}: {found}"
+        raise NoEffectError(f"the folder of snapshots of {undo['service']} is not full")
+
+
+class DamagedFile(RuiningKind):
+    """Bytes of a store's file that have changed while it was down."""
+
+    spec = FAULTS[FaultWord.DAMAGED_FILE].done_by(f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start")
+
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuinUndo:
+        undo = await super().plan(lab, target, order)
+        if not await _run_script(lab, undo, self._choose_search(undo)):
+            lacking = "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
+            raise PlatformError(f"{target.service} has no {lacking}")
+        return undo
+
+    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+        script = f"file=$({self._choose_search(undo)})\n{_DAMAGE_FILE}"
+        await finish_despite_cancel(_change_while_down(lab, undo, script))
+
+    def _choose_search(self, undo: RuinUndo) -> str:
+        return _FIND_TABLE if undo["params"]["table"] else _FIND_RAFT_LOG
+
+
+def _require_record(undo: RuinUndo) -> ScratchRecord:
+    record = read_record(undo["lab"])
+    if record is None:
+        raise TargetGoneError("the scratch lab was removed, and the fault with it")
+    return record
+
+
+def _is_renewed(record: ScratchRecord, undo: RuinUndo) -> bool:
+    return record.generation != undo["generation"] and record.is_ready
+
+
+def _describe_evidence(undo: RuinUndo) -> str:
+    return f"logs and settings are in {get_evidence_folder(undo['lab'], undo['generation'])}"
+
+
+@contextlib.asynccontextmanager
+async def _keep_generation(undo: RuinUndo) -> AsyncIterator[ScratchRecord]:
+    """Keep a step of a fault away from a fresh lab, which a revert in another process may make at any time."""
+    async with lock_lab(undo["lab"], is_shared=True) as record:
+        if record is None or record.generation != undo["generation"]:
+            raise PlatformError("the lab was made anew or removed meanwhile")
+        yield record
+
+
+async def _run_script(lab: Lab, undo: RuinUndo, script: str) -> str:
+    record = _require_record(undo)
+    return (await get_host(record).run_script(lab, record, undo["service"], _SCRIPT_START + script)).strip()
+
+
+async def _change_while_down(lab: Lab, undo: RuinUndo, script: str) -> None:
+    control = lab.find_control(undo["container"])
+    async with _keep_generation(undo):
+        await control.kill(undo["container"])
+        await _run_script(lab, undo, script)
+        await control.start(undo["container"])
+
+
+RUINING_KINDS: tuple[FaultKind[Any, Any], ...] = (LyingDisk(), FullSnapshots(), DamagedFile())

@@ -1,0 +1,175 @@
+"""Makes and removes scratch labs on a Docker engine. Their containers carry the labels of a Compose project."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Any
+
+from console.faults.lab import Lab
+from console.faults.scratch.host import ScratchHost, ScratchPlace
+from console.faults.scratch.record import ScratchRecord
+from console.model.platform import PlatformError
+from console.model.scratch import MEMBER_NAMES, ScratchSpec
+from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+
+from .engine import Engine, EngineError, find_endpoint
+from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
+from .engine.project import inspect_container
+from .faults.helper import HelperSpec, run_once
+from .lab import DockerLab
+
+DEFAULT_TAG = "v8.5.5"  # as in the shipped lab
+ENGINE_DEADLINE_S = 20.0  # an engine that starts or removes a whole lab is busy
+MEMBER_MEMORY_BYTES = 1 << 30
+STORE_MEMORY_BYTES = 2 << 30
+OPEN_FILES = 20_000
+VOLUME = "/data"
+FULL_FOLDER = "/full"
+_FULL_TMPFS = {FULL_FOLDER: "size=4k"}
+_FILL = f"head -c 4096 /dev/zero >{FULL_FOLDER}/filler"
+# The configuration travels in a variable, so that the engine needs no file of this machine.
+_START = f'{_FILL} && mkdir -p "$DATA" && printf %s "$CONFIG" >{VOLUME}/config.toml && exec "$@"'
+
+
+class DockerScratchHost(ScratchHost):
+    """Scratch labs with a network of their own, and a nameless volume for each server."""
+
+    async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
+        images = {kind: _choose_image(kind, spec) for kind in ("pd", "tikv")}
+        try:
+            async with _open_engine("") as engine:
+                if not engine.where.url.startswith("unix://"):
+                    raise EngineError(f"the ports of a scratch lab are on the loopback, and {engine.where.url} is not")
+                for image in images.values():
+                    if await engine.find_image(image) is None:
+                        await engine.pull(image)
+                return ScratchPlace(engine.where.url, images)
+        except EngineError as error:
+            raise PlatformError(f"Docker cannot run it ({error})") from error
+
+    async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
+        ids = []
+        async with _open_engine(record.address) as engine:
+            await engine.create_network(record.name)
+            for server in record.spec.server_names:
+                image = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
+                name = _name_container(record, server)
+                ids.append(await engine.create(name, image, _build_command(server), _build_body(record, server)))
+            await asyncio.gather(*map(engine.start, ids))
+        return tuple(ids)
+
+    async def destroy_servers(self, record: ScratchRecord) -> None:
+        """A start that has died halfway has recorded no ids, so the containers go by their names."""
+        names = [_name_container(record, server) for server in record.spec.server_names]
+        async with _open_engine(record.address) as engine:
+            await asyncio.gather(*(engine.remove(name, with_volumes=True) for name in names))
+
+    async def forget_lab(self, record: ScratchRecord) -> None:
+        async with _open_engine(record.address) as engine:
+            await engine.remove_network(record.name)
+
+    async def list_ended(self, record: ScratchRecord) -> list[str]:
+        servers = record.spec.server_names
+        async with _open_engine(record.address) as engine:
+            found = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
+        return [server for server, facts in zip(servers, found, strict=True) if facts is None or not facts.running]
+
+    async def read_log_end(self, record: ScratchRecord, server: str, lines: int) -> str:
+        async with _open_engine(record.address) as engine:
+            return await engine.read_log_tail(_name_container(record, server), lines)
+
+    def format_option(self, record: ScratchRecord) -> str:
+        return "--docker"
+
+    def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
+        return _map_ids(record).get(target.service) == target.id
+
+    async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
+        """A container of the store's own image runs it, so that the store may be frozen or down."""
+        assert isinstance(lab, DockerLab)
+        command = (f"{_FILL} && cd {VOLUME}/{server} && {{ {script}\n}}",)
+        spec = HelperSpec(
+            "", command, (), _map_ids(record)[server], shell_image=record.programs["tikv"], tmpfs=_FULL_TMPFS
+        )
+        return await run_once(lab, record.name, command, spec)
+
+    async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
+        return FULL_FOLDER
+
+
+@contextlib.asynccontextmanager
+async def _open_engine(address: str) -> AsyncIterator[Engine]:
+    endpoint = find_endpoint(address or None)
+    engine = Engine(replace(endpoint, deadline_s=max(endpoint.deadline_s, ENGINE_DEADLINE_S)))
+    try:
+        yield engine
+    finally:
+        await engine.close()
+
+
+def _choose_image(kind: str, spec: ScratchSpec) -> str:
+    """Return the image of `pd` or `tikv`. Without a version, the variables of the shipped lab may name another."""
+    named = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
+    return named or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
+
+
+def _name_container(record: ScratchRecord, server: str) -> str:
+    return f"{record.name}-{server}-1"
+
+
+def _map_ids(record: ScratchRecord) -> dict[str, str]:
+    return dict(zip(record.spec.server_names, record.instances, strict=False))
+
+
+def _build_command(server: str) -> list[str]:
+    files = [f"--config={VOLUME}/config.toml", f"--data-dir={VOLUME}/{server}"]
+    if server in MEMBER_NAMES:
+        return [
+            "/pd-server",
+            f"--name={server}",
+            "--client-urls=http://0.0.0.0:2379",
+            f"--advertise-client-urls=http://{server}:2379",
+            "--peer-urls=http://0.0.0.0:2380",
+            f"--advertise-peer-urls=http://{server}:2380",
+            "--initial-cluster=" + ",".join(f"{name}=http://{name}:2380" for name in MEMBER_NAMES),
+            *files,
+        ]
+    return [
+        "/tikv-server",
+        "--addr=0.0.0.0:20160",
+        f"--advertise-addr={server}:20160",
+        "--status-addr=0.0.0.0:20180",
+        f"--advertise-status-addr={server}:20180",
+        "--pd-endpoints=" + ",".join(f"{name}:2379" for name in MEMBER_NAMES),
+        *files,
+    ]
+
+
+def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
+    ports = record.ports[server]
+    published = {"20160/tcp": ports.client, "20180/tcp": ports.second}
+    memory = STORE_MEMORY_BYTES
+    if server in MEMBER_NAMES:
+        published = {"2379/tcp": ports.client}
+        memory = MEMBER_MEMORY_BYTES
+    return {
+        "Entrypoint": ["/bin/sh", "-c", _START, server],
+        "Env": [f"CONFIG={record.spec.format_config(server)}", f"DATA={VOLUME}/{server}"],
+        "Labels": {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"},
+        "ExposedPorts": {port: {} for port in published},
+        "Volumes": {VOLUME: {}},
+        "NetworkingConfig": {"EndpointsConfig": {record.name: {"Aliases": [server]}}},
+        "HostConfig": {
+            "NetworkMode": record.name,
+            "PortBindings": {port: [{"HostIp": "127.0.0.1", "HostPort": str(at)}] for port, at in published.items()},
+            "Memory": memory,
+            "MemorySwap": memory,
+            "Ulimits": [{"Name": "nofile", "Soft": OPEN_FILES, "Hard": OPEN_FILES}],
+            "Tmpfs": _FULL_TMPFS,
+            "RestartPolicy": {"Name": "no"},
+        },
+    }

@@ -1,0 +1,68 @@
+"""The faults that destroy data, as they act on simulated stores. Each function returns one that ends its fault."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from console.sim.physics.panics import DAMAGED_LOG_ERROR, SNAPSHOT_RETRIES_S, panic
+from console.sim.physics.store.store import StoreNode
+from console.sim.physics.world import World
+
+DOWN_S = 0.5  # between the kill of a store and its start
+DAMAGE_FOUND_S = 1.5  # after its start a store opens its files, and has not joined yet
+
+
+def lose_synced_writes(world: World, stores: Sequence[StoreNode], seconds: float) -> Callable[[], None]:
+    """Kill and start stores after so many seconds. A region forgets those seconds if most of its replicas do."""
+    raw = world.raw
+    earlier = dict(raw.committed)
+    liars = {store.id for store in stores}
+
+    def cut_power() -> None:
+        for region in world.raft.regions.values():
+            if len(liars & region.peers.keys()) >= region.majority:
+                raw.set_back(region, earlier)
+        for store in stores:
+            _kill_and_start(world, store)
+
+    return world.kernel.call_later(seconds, cut_power).cancel
+
+
+def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
+    """Let a store panic when another returns to regions that it leads, since it cannot make their snapshots."""
+
+    def fail_snapshot() -> None:
+        if world.raft.leaders[store.id] > 0:
+            panic(world.engine, store.container)
+
+    def request_snapshot(_returned: StoreNode) -> None:
+        world.kernel.call_later(SNAPSHOT_RETRIES_S, fail_snapshot)
+
+    others = [other for other in world.stores.values() if other is not store]
+    for other in others:
+        other.on_join.append(request_snapshot)
+
+    def make_room() -> None:
+        for other in others:
+            other.on_join.remove(request_snapshot)
+
+    return make_room
+
+
+def damage_raft_log(world: World, store: StoreNode) -> Callable[[], None]:
+    """Kill and start a store, which then finds its log shorter than its data."""
+    _kill_and_start(world, store)
+    found_after_s = DOWN_S + DAMAGE_FOUND_S
+    return world.kernel.call_later(
+        found_after_s, lambda: panic(world.engine, store.container, DAMAGED_LOG_ERROR)
+    ).cancel
+
+
+def _kill_and_start(world: World, store: StoreNode) -> None:
+    def start() -> None:
+        if not store.container.alive:
+            world.calls.start(store.container)
+
+    if store.container.alive:
+        world.calls.kill(store.container)
+    world.kernel.call_later(DOWN_S, start)

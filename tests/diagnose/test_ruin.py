@@ -1,0 +1,34 @@
+"""Test the diagnoses of the faults that destroy data, in the simulator."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.vocabulary import FaultWord, is_correct_diagnosis
+from console.sim.evaluate.flight import WARMUP_S
+from console.sim.evaluate.simulated_observer import SimObserver
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.world import World
+
+
+@pytest.mark.parametrize("kind", [FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE])
+def test_the_ruined_store_is_named(kind: FaultWord) -> None:
+    world = World(ClusterSpec(seed=1, stores=3, regions=12))
+    pipeline = DiagnosisPipeline()
+    world.advance(WARMUP_S)
+    SimObserver(world, pipeline.feed, style="session")
+    world.advance(world.now + 10)
+    target = world.find_container("tikv1")
+    undo = ACT_BY_NAME[kind](world, [target], 1.0)
+    if kind is FaultWord.SNAPSHOTS_FULL:
+        world.advance(world.now + 5)
+        assert not pipeline.judged
+        ACT_BY_NAME[FaultWord.RESTART](world, [world.find_container("tikv2")], 1.0)
+    world.advance(world.now + 25)
+    named = [judged.diagnosis.fault for judged in pipeline.judged if judged.diagnosis.component == "tikv1"]
+    assert any(is_correct_diagnosis(word, kind) for word in named), named
+    undo()
+    world.advance(world.now + 5)
+    assert target.running

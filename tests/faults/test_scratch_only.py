@@ -1,0 +1,39 @@
+"""Test that no name, label or record lets a cluster in Docker pass for a scratch lab."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from console.faults.kind import Order
+from console.faults.scratch import record as records
+from console.faults.scratch.kinds import RUINING_KINDS
+from console.model.platform import PlatformError
+from console.model.scratch import ScratchSpec
+from console.platforms.docker import lab as docker_lab
+from console.platforms.docker.lab import DockerLab
+
+from .bed import Bed
+from .fixtures import Hand
+from .test_every_kind import check_refusal
+
+
+@pytest.mark.parametrize("kind", [kind.spec.kind for kind in RUINING_KINDS])
+async def test_a_lab_that_allows_faults_is_not_ruined(bed: Bed, hand: Hand, kind: str) -> None:
+    await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "only in a scratch lab")
+
+
+async def test_only_the_containers_that_the_console_has_made_count(
+    lab: DockerLab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The project has the very name of a scratch lab, and its services have the names of that lab's servers."""
+    record = records.ScratchRecord(lab.project, "docker", ScratchSpec(), {}, {}, "", is_ready=True, instances=("a",))
+    monkeypatch.setattr(docker_lab, "read_record", lambda _: record)
+    kind = RUINING_KINDS[0]
+    assert not (await kind.check_availability(lab)).ok
+    containers = {c.service: c for c in await lab.list_instances()}
+    ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
+    record = replace(record, instances=tuple(ids))
+    assert (await kind.plan(lab, containers["tikv0"], Order("a", {}, 1)))["lab"] == lab.project
+    with pytest.raises(PlatformError, match="none of the stores"):
+        await kind.plan(lab, containers["tikv1"], Order("a", {}, 1))

@@ -1,0 +1,39 @@
+"""Test the description of a scratch lab: its settings, and what is refused."""
+
+from __future__ import annotations
+
+import tomllib
+
+import pytest
+
+from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
+
+
+def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
+    spec = ScratchSpec(2, settings=("tikv0:raftstore.a=50s", "raftstore.a=7", 'pd:x.y=["a", 1]', "pd1:lease=true"))
+    spec.check()
+    configs = {name: tomllib.loads(spec.format_config(name)) for name in spec.server_names}
+    assert [configs[name]["raftstore"]["a"] for name in spec.store_names] == ["50s", 7]
+    assert [configs[name].get("lease") for name in ("pd0", "pd1")] == [None, True]
+    assert (configs["pd2"]["x"]["y"], configs["pd2"]["replication"]["max-replicas"]) == (["a", 1], 2)
+
+
+@pytest.mark.parametrize(
+    ("block", "message"),
+    [
+        ({"stores": 0}, "1 to 9 stores"),
+        ({"stores": "3"}, "whole number"),
+        ({"store": 3}, "expected some of"),
+        ({"version": "../../bin"}, "no version"),
+        ({"set": "a=1"}, "list of texts"),
+        ({"set": ["a"]}, "is not"),
+        ({"set": ["a=1\n[security]"]}, "is not"),
+        ({"set": ["tikv3:a=1"]}, "no server 'tikv3'"),
+        ({"set": ["storage=1"]}, "as a value and as a table"),
+        ({"set": ['storage={data-dir = "/srv"}']}, "takes a number"),
+        *(({"set": [f"{key}=x"]}, "its own files") for key in ("raft-engine.dir", "pd.endpoints", "pd:join")),
+    ],
+)
+def test_a_mistake_is_named(block: dict[str, object], message: str) -> None:
+    with pytest.raises(ScratchSpecError, match=message):
+        parse_lab_block(block)

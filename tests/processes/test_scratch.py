@@ -1,0 +1,197 @@
+"""Test scratch labs of bare processes: their start and their end, and the faults that only they offer."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import httpx
+import psutil
+import pytest
+
+from console.cli.main import run
+from console.faults.scratch import lifecycle
+from console.faults.scratch.evidence import get_evidence_folder, read_lab_files
+from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.faults.scratch.record import ScratchRecord, find_standing_record, list_records, read_record, use_lab
+from console.model.fault import InjectionRequest
+from console.model.platform import PlatformError
+from console.model.scratch import ScratchSpec
+from console.platforms.processes.scratch_host import ProcessScratchHost, get_data_folder
+from console.session import scratch_labs
+from console.session.live import Session
+from console.settings import get_state_dir
+
+from .conftest import StandIns, inject, open_console, refuse, revert, wait_until
+
+HERE = Path(__file__).parent
+# It starts a temporary lab as `experiment run` does, and says when that is ready.
+OWNER = """import asyncio, sys
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.scratch import ScratchSpec
+from console.session.scratch_labs import run_temporary_lab
+
+async def own():
+    async with run_temporary_lab(ScratchRequest(ScratchSpec(1), "processes", sys.argv[1]), lambda _: None):
+        print("ready", flush=True)
+        await asyncio.sleep(600)
+
+asyncio.run(own())"""
+
+
+def write_programs(folder: Path, *names: str) -> Path:
+    folder.mkdir(parents=True)
+    shutil.copy(HERE / "standin.py", folder)
+    for name in names:
+        (folder / name).write_text(f"#!{sys.executable} -S\n{(HERE / 'scratch_standin.py').read_text()}")
+        (folder / name).chmod(0o755)
+    return folder
+
+
+def list_lab_processes() -> list[psutil.Process]:
+    folder = str(get_state_dir() / "scratch")
+    return [p for p in psutil.process_iter(["cmdline"]) if any(folder in word for word in p.info["cmdline"] or ())]
+
+
+@pytest.fixture
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    monkeypatch.setattr(lifecycle, "POLL_S", 0.05)
+    yield write_programs(tmp_path / "programs", "pd-server", "tikv-server")
+    for process in list_lab_processes():
+        process.kill()
+
+
+@asynccontextmanager
+async def open_scratch(programs: Path) -> AsyncIterator[tuple[Session, ScratchRecord]]:
+    """Yield a console on a new lab, whose consent is withdrawn: it needs none."""
+    record = await scratch_labs.start_lab(ScratchRequest(ScratchSpec(), "processes", str(programs)), print, 60)
+    async with open_console(record.address, is_allowed=False) as session:
+        yield session, record
+    await scratch_labs.remove_lab(record.name)
+    assert not list_lab_processes()
+
+
+def write_file(record: ScratchRecord, name: str) -> Path:
+    httpx.get(f"http://127.0.0.1:{record.ports['tikv0'].second}/write/{name}", trust_env=False).raise_for_status()
+    return get_data_folder(record, "tikv0") / name
+
+
+@pytest.mark.thorough
+def test_a_lab_comes_up_is_found_and_goes(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3"]
+    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings]) == 0
+    record = find_standing_record()
+    regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
+    assert {region["leader"]["store_id"] for region in regions} == {1, 2, 3, 4}
+    assert [("50s" in (record.folder / f"tikv{n}.toml").read_text()) for n in range(2)] == [False, True]
+    assert run(["up", "--scratch", "--programs", str(programs)]) == 3
+    capsys.readouterr()
+    run(["status", "--json"])
+    assert json.loads(capsys.readouterr().out)["project"] == record.name
+    assert run(["down"]) == 0
+    assert (list_lab_processes(), record.folder.exists()) == ([], False)
+
+
+@pytest.mark.parametrize(
+    ("option", "code", "message"),
+    [
+        ("--set=tikv0:refuse=true", 6, "tikv0 has ended at its start: invalid configuration: refuse"),
+        pytest.param("--set=raftstor.x=1", 6, "do not know the setting tikv0:raftstor.x", marks=pytest.mark.thorough),
+        ("--version=7.1.0", 6, "is of 8.5.7, and the lab is to have 7.1.0"),
+        ("--set=storage.data-dir=/srv", 2, "chooses its own files"),
+        ("--docker", 2, "exclude each other"),
+    ],
+)
+def test_a_lab_that_cannot_start_leaves_nothing(
+    programs: Path, capsys: pytest.CaptureFixture[str], option: str, code: int, message: str
+) -> None:
+    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1", option]) == code
+    assert message in capsys.readouterr().err
+    assert (list_lab_processes(), list((get_state_dir() / "scratch").glob("*"))) == ([], [])
+
+
+async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TIUP_HOME", str(tmp_path))
+    for kind, version in (("pd", "v8.5.9"), ("pd", "v8.5.10"), *(("tikv", f"v8.5.{n}") for n in (9, 10, 11))):
+        write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
+    host = ProcessScratchHost()
+    assert "/pd/v8.5.10/" in (await host.choose_place("", ScratchSpec(), "")).programs["pd"]
+    assert "/tikv/v8.5.9/" in (await host.choose_place("", ScratchSpec(version="8.5.9"), "")).programs["tikv"]
+    with pytest.raises(PlatformError, match=r"tiup install pd:v8\.5\.11 tikv:v8\.5\.11"):
+        await host.choose_place("", ScratchSpec(version="v8.5.11"), "")
+
+
+@pytest.mark.thorough
+def test_a_temporary_lab_goes_with_a_console_that_is_killed(programs: Path) -> None:
+    with subprocess.Popen([sys.executable, "-c", OWNER, programs], stdout=subprocess.PIPE) as owner:
+        assert owner.stdout.readline() == b"ready\n"
+        assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []
+        assert find_standing_record() is None
+        os.kill(owner.pid, signal.SIGKILL)
+    wait_until(lambda: not list_records())
+    assert not list_lab_processes()
+
+
+@pytest.mark.thorough
+async def test_each_ruin_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) -> None:
+    async with open_scratch(programs) as (session, record):
+        preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
+        assert "ALL DATA IS LOST" in preview.undo
+        kept = write_file(record, "kept")
+        lying = asyncio.create_task(inject(session, "lying-disk", "tikv0", seconds=2))
+        await asyncio.to_thread(wait_until, kept.parent.with_name("tikv0.earlier").joinpath("kept").exists)
+        lost = await asyncio.to_thread(write_file, record, "lost")
+        await lying
+        assert (kept.exists(), lost.exists()) == (True, False)
+        await revert(session)
+        assert not kept.exists()
+
+        assert "has no table yet" in (await session.operations.preview(_DAMAGE_TABLE)).refusal.reason
+        await inject(session, "damaged-file", "tikv1")
+        assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
+        await revert(session)
+        assert "the log is damaged" in (get_evidence_folder(record.name, 2) / "tikv1.log").read_text()
+        files = await read_lab_files(read_record(record.name))
+        assert "the log is damaged" in files["ruined-tikv1.log"]
+        assert files["lab.txt"].startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
+
+
+_DAMAGE_TABLE = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
+
+
+@pytest.mark.thorough
+async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(programs: Path) -> None:
+    if not (await ProcessScratchHost().check_full_folder()).ok:
+        pytest.skip("it needs user namespaces")
+    async with open_scratch(programs) as (session, record):
+        await inject(session, "snapshots-full", "tikv0")
+        snapshot = get_data_folder(record, "tikv0") / "snap" / "gen_1.sst"
+        with pytest.raises(OSError, match="No space left"):
+            snapshot.write_text("x")
+        data = write_file(record, "data")
+        stopped = asyncio.Event()
+        async with use_lab(record.name, stopped.set):
+            reverting = asyncio.create_task(revert(session))
+            await asyncio.wait_for(stopped.wait(), 60)
+            assert data.exists()
+        await reverting
+        assert snapshot.write_text("x")
+        assert len(list_lab_processes()) == len(record.spec.server_names)
+
+
+async def test_no_other_cluster_can_be_ruined(servers: StandIns) -> None:
+    servers.start()
+    async with open_console(f"local://{servers.id}") as session:
+        for kind in RUINING_KINDS:
+            assert "only in a scratch lab" in await refuse(session, kind.spec.kind, "tikv0")
