@@ -18,8 +18,8 @@ from console.storage.audit_rows import find_related, format_brief, parse_data
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
 
-_last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="How many rows.")
-_json = click.option("--json", "as_json", is_flag=True, help="JSON.")
+_last = click.option("--last", type=click.IntRange(1, 100_000), default=30, help="List at most so many rows.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
 @click.group()

@@ -49,7 +49,7 @@ def _choose_free_name(name: Path) -> Path:
 
 
 @click.command()
-@click.option("--out", type=click.Path(path_type=Path), help="A new file; standard output without.")
+@click.option("--out", type=click.Path(path_type=Path), help="Write to this new file, instead of standard output.")
 def export(out: Path | None) -> int:
     """Print the whole database as JSON. It has injections, steps, audit log, runs and campaigns; secrets are
     redacted.

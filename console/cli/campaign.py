@@ -156,7 +156,7 @@ def load_named_campaign(name: str) -> Campaign:
 
 @campaign.command("validate")
 @click.argument("file")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object: the plan.")
+@click.option("--json", "as_json", is_flag=True, help="Print the plan as one JSON object.")
 def validate_campaign(file: str, as_json: bool) -> int:
     """Check FILE and print its runs in order: exit 0 it can be run, 2 a mistake, 3 refused by a safety rule."""
     planned = load_named_campaign(file)
@@ -208,8 +208,10 @@ def _print_plan(planned: Campaign) -> None:
 @campaign.command("run", cls=ClusterCommand)
 @click.argument("file")
 @cluster_options
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this campaign.")
+@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
+@click.option(
+    "--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this campaign."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any) -> int:
@@ -254,7 +256,9 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 
 @campaign.command("resume")
 @click.argument("campaign_id", metavar="ID")
-@click.option("--docker-host", metavar="URL", help="The engine's address, if it has changed.")
+@click.option(
+    "--docker-host", metavar="URL", help="Use this address of the Docker engine, if it has changed since the run."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 def resume_campaign(campaign_id: str, junit: Path | None, html: Path | None, **given: Any) -> int:
@@ -296,7 +300,7 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
 
 
 @campaign.command("list")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_campaigns(as_json: bool) -> int:
     """List the campaigns on this machine, newest first, and the files that come with the console."""
     recorded = run_async(query_database(_read_campaigns))
@@ -331,7 +335,7 @@ async def _read_campaigns(db: Database) -> list[CampaignRecord]:
 
 @campaign.command("show")
 @click.argument("campaign_id", metavar="ID")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def show_campaign(campaign_id: str, as_json: bool) -> int:
     """Show a campaign (its id, or the beginning of it) with the state of every run. Exits as the campaign would."""
     record = _find_campaign(campaign_id)

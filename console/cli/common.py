@@ -24,6 +24,8 @@ from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 from console.settings import SettingsError, get_state_dir, load_settings
 
+from .slips import RenamedOption
+
 if TYPE_CHECKING:
     from console.model.cluster import Cluster
     from console.model.view import View
@@ -97,7 +99,7 @@ class Number(click.FloatRange):
 class Seconds(Number):
     """A time within limits: `30`, `30s`, `5m`."""
 
-    name = "seconds"
+    name = "time"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Return the seconds; anything else is a usage error."""
@@ -126,7 +128,12 @@ class ClusterCommand(click.Command):
 
 
 address_option = click.option(
-    "--docker-host", "--address", "docker_host", metavar="URL", help="Another engine, or another platform."
+    "--docker-host",
+    "--address",
+    "docker_host",
+    cls=RenamedOption,
+    metavar="URL",
+    help="Use the Docker engine at this address.",
 )
 
 
@@ -171,14 +178,33 @@ def cluster_options(command: F) -> F:
     """Add the options that choose the cluster and how it is observed."""
     for option in reversed(
         (
-            click.option("--project", metavar="NAME", help="Compose project to work on."),
-            click.option("--pd", "pd", metavar="URL[,URL]", help="PD addresses, for observing only."),
+            click.option("--project", metavar="NAME", help="Use the cluster in this project of Docker Compose."),
+            click.option(
+                "--pd",
+                "pd",
+                metavar="URL[,URL]",
+                help="Watch the cluster through these addresses of PD alone. No fault can be injected then.",
+            ),
             address_option,
             platform_options(),
             click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one."),
-            click.option("--seed", type=click.IntRange(0, 2**31), help="Seed of the simulation and of random targets."),
-            click.option("--speed", type=Number(0.1, 100), default=1.0, help="Simulated seconds per second."),
-            click.option("--blind", is_flag=True, help="Data-plane mode: of Docker only running, exited, restarting."),
+            click.option(
+                "--seed",
+                type=click.IntRange(0, 2**31),
+                metavar="N",
+                help="Repeat the simulation and the random targets that this number stands for.",
+            ),
+            click.option(
+                "--speed",
+                type=Number(0.1, 100),
+                default=1.0,
+                help="Run the simulation so many times as fast as real time.",
+            ),
+            click.option(
+                "--blind",
+                is_flag=True,
+                help="Diagnose without the platform's events; it tells only whether a server runs.",
+            ),
         )
     ):
         command = option(command)

@@ -16,7 +16,7 @@ from .evaluate import evaluate
 
 @click.group()
 def dev() -> None:
-    """Measure diagnoses and advice, build the helper image."""
+    """Measure diagnoses and advice, or build the helper image."""
 
 
 dev.add_command(load_extra("dev advice command"))
@@ -24,7 +24,7 @@ dev.add_command(load_extra("dev advice command"))
 
 @dev.command()
 @click.argument("faults", nargs=-1, metavar="[FAULT]...")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def signatures(faults: tuple[str, ...], as_json: bool) -> int:
     """Print the weights of the clues for these faults side by side, or for all that are inferred.
 

@@ -43,9 +43,9 @@ _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 @click.command()
 @click.argument("incident", required=False, default="")
 @cluster_options
-@click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Seconds to watch for an incident.")
+@click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Wait at most this time for an incident.")
 @click.option("--last-request", is_flag=True, help="Only print what the model was sent last, as JSON.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, **given: Any) -> int:
     """Watch for an incident and diagnose it. Exit 0: nothing is wrong, 1: something is.
 
@@ -163,8 +163,10 @@ def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
 
 @click.command()
 @cluster_options
-@click.option("--wait", "seconds", type=Seconds(1, 600), default=5.0, help="Seconds to watch.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option(
+    "--wait", "seconds", type=Seconds(1, 600), default=5.0, help="Watch the cluster for this time before listing."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def incidents(seconds: float, as_json: bool, **given: Any) -> int:
     """List the open incidents. Exit 0: the cluster is healthy, 1: it is not, 5: unreachable.
 

@@ -32,10 +32,10 @@ from .console_screen import find_mistake
 @click.option(
     "--kube", metavar="[CONTEXT]", is_flag=False, flag_value="", help="Check a cluster on Kubernetes instead."
 )
-@click.option("--namespace", metavar="NS", help="Its namespace, if not that of the context.")
-@click.option("--cluster", metavar="NAME", help="Its name, if the namespace has several.")
+@click.option("--namespace", metavar="NS", help="Look in this namespace of Kubernetes, instead of the context's own.")
+@click.option("--cluster", metavar="NAME", help="Check this cluster, if the namespace has several.")
 @platform_options("processes")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def doctor(
     docker_host: str | None,
     kube: str | None,

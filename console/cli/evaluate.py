@@ -21,6 +21,7 @@ from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import load_scenarios
 
 from .common import CommandError, Number, build_options, emit_json, run_async
+from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase
@@ -33,12 +34,20 @@ SEQUENCES_PER_SEED = 12
 
 
 @click.command("eval")
-@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True, help="First seed.")
+@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True, help="Begin with this seed.")
 @click.option("--seeds", type=click.IntRange(1, 1000), help="How many seeds (default 3; with --quick 1).")
-@click.option("--scenario", "ids", multiple=True, metavar="ID", help="Only this scenario; may be given again.")
-@click.option("--blind", is_flag=True, help="Data-plane mode only.")
-@click.option("--quick", is_flag=True, help="One severity and load of each, and floors that must hold.")
-@click.option("--steady", type=Number(0, 10_000), default=0.0, metavar="HOURS", help="Also hours without a fault.")
+@click.option(
+    "--scenario", "ids", multiple=True, metavar="ID", help="Play only this scenario. The option may be repeated."
+)
+@click.option("--blind", is_flag=True, help="Judge only the diagnoses that are made without the platform's events.")
+@click.option("--quick", is_flag=True, help="Play one case of each scenario, and fail if a figure is below its floor.")
+@click.option(
+    "--steady",
+    type=Number(0, 10_000),
+    default=0.0,
+    metavar="HOURS",
+    help="Also simulate hours without a fault, to count false alarms.",
+)
 @click.option(
     "--sequences",
     "sequence_count",
@@ -46,19 +55,33 @@ SEQUENCES_PER_SEED = 12
     help="How many sequences of faults at a presenter's pace (default 12 a seed; with --scenario or --blind none).",
 )
 @click.option("--recorder", "style", flag_value="recorder", help="Observe as the recorder of flight records does.")
-@click.option("--at-rest", "style", flag_value="at-rest", help="Observe as a console whose operator is idle.")
+@click.option(
+    "--at-rest",
+    "style",
+    flag_value="at-rest",
+    help="Observe at the slow pace of a console on which nobody presses a key.",
+)
 @click.option(
     "--records",
     "--record",
     "records",
+    cls=RenamedOption,
     multiple=True,
     type=click.Path(path_type=Path, exists=True),
     help="Judge flight records instead: a file, or a folder with an expected.toml.",
 )
-@click.option("--diagnostician", type=click.Choice(["rules", "anthropic"]), default="rules", show_default=True)
-@click.option("--processes", type=click.IntRange(1, 64), default=2, show_default=True)
+@click.option(
+    "--diagnostician",
+    type=click.Choice(["rules", "anthropic"]),
+    default="rules",
+    show_default=True,
+    help="Diagnose by the rules, or by the model.",
+)
+@click.option(
+    "--processes", type=click.IntRange(1, 64), default=2, show_default=True, help="Work in so many processes."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON instead of Markdown.")
-@click.option("--out", type=click.Path(path_type=Path), help="Write eval.json and eval.md there.")
+@click.option("--out", type=click.Path(path_type=Path), help="Write eval.json and eval.md into this folder.")
 def evaluate(
     seed: int,
     seeds: int | None,

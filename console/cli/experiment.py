@@ -21,6 +21,7 @@ from console.experiments.brief import KnownState, UnknownRunError, build_brief, 
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.delegation_prompt import draft_experiment
 from console.experiments.parser import OtherToolError, ReadingError, parse_document
+from console.experiments.run_state import RunState
 from console.extras import load_extra
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
@@ -92,9 +93,9 @@ def validate_files(files: Sequence[str], **given: Any) -> int:
 
 
 @experiment.command("list")
-@click.option("--scope", type=click.Choice(EXPERIMENT_SCOPES), help="Only of this scope.")
-@click.option("--type", "kind", type=click.Choice(EXPERIMENT_TYPES), help="Only of this type.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--scope", type=click.Choice(EXPERIMENT_SCOPES), help="List only the experiments of this scope.")
+@click.option("--type", "kind", type=click.Choice(EXPERIMENT_TYPES), help="List only the experiments of this type.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_experiments(scope: str | None, kind: str | None, as_json: bool) -> int:
     """List the library."""
     rows = []
@@ -129,15 +130,29 @@ def read_clean_text(path: Path) -> str:
 @click.argument("name")
 @cluster_options
 @read_only_option
-@click.option("--repeat", type=click.IntRange(1, 100), default=1, help="Run it so many times, and show the variance.")
-@click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this run.")
-@click.option("--approve", metavar="NAME", default="", help="The approver, if it changes data; for the audit log.")
-@click.option("--no-canary", is_flag=True, help="Write no records to find damaged data by; they need a go-ycsb here.")
+@click.option(
+    "--repeat",
+    type=click.IntRange(1, 100),
+    default=1,
+    help="Run the experiment so many times, and show how much the results vary.",
+)
+@click.option("--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this run.")
+@click.option(
+    "--approve",
+    metavar="NAME",
+    default="",
+    help="Name the person who approves an experiment that changes data. The audit log records it.",
+)
+@click.option(
+    "--no-canary",
+    is_flag=True,
+    help="Run without the canary records that show damaged data. They need a go-ycsb container.",
+)
 @click.option("--consistency", is_flag=True, help="Check that no write is lost and no read is stale meanwhile.")
 @raw_option
 @place_options
 @click.option("--version", metavar="V", default="", help="Run it in a scratch lab of this version of PD and TiKV.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list of journals.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
 @result_options
 @runtime_options
 def run_named_experiment(name: str, junit: Path | None, html: Path | None, **given: Any) -> int:
@@ -229,9 +244,16 @@ async def _execute_runs(
     session = await start_session(options)
     done: list[Run] = []
 
+    states: list[RunState] = []
+
+    def note_state(state: RunState) -> None:
+        states[:] = [state]
+
     def print_step(what: str, detail: str) -> None:
+        """Print a step with the time that the report will give it, which counts from the run's first mark."""
+        marks = states[0].marks if states else []
         if not quiet:
-            click.echo(f"{session.now():8.1f}  {what:<14} {clean_line(detail, 500)}")
+            click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {what:<14} {clean_line(detail, 500)}")
 
     try:
         if session.components.read_only:
@@ -243,7 +265,9 @@ async def _execute_runs(
                 await audit_refusal(session, chosen_experiment, refusal)
                 return done, f"{refusal.code}: {refusal.reason}"
             first_id = done[0].id if done else ""
-            ended = await run_experiment(session, chosen_experiment, options.home, db, print_step, repeats=first_id)
+            ended = await run_experiment(
+                session, chosen_experiment, options.home, db, print_step, seen=note_state, repeats=first_id
+            )
             done.append(ended)
             stored_run = await find_run(db, ended.id)
             assert stored_run is not None, "a run that has ended is stored"
@@ -293,7 +317,9 @@ def _print_variance(done: Sequence[Run]) -> None:
 
 @experiment.command("report")
 @click.argument("run_id", metavar="RUN")
-@click.option("--json", "as_json", is_flag=True, help="Chaos Toolkit's journal instead.")
+@click.option(
+    "--json", "as_json", is_flag=True, help="Print the run's journal instead, in Chaos Toolkit's JSON format."
+)
 @result_options
 def print_report(run_id: str, as_json: bool, junit: Path | None, html: Path | None) -> int:
     """Print the report of a RUN (its id, or the beginning of it)."""
@@ -349,7 +375,9 @@ def print_brief(name: str, previous: str | None) -> int:
 
 @experiment.command("new")
 @click.argument("prompt", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Where to write it; standard output without.")
+@click.option(
+    "--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file, instead of standard output."
+)
 def write_draft(prompt: str, out: str | None) -> int:
     """Draft an experiment's file from a PROMPT (Markdown) that asks for one, as `brief` prints them.
 
@@ -376,7 +404,9 @@ def write_draft(prompt: str, out: str | None) -> int:
 
 @experiment.command("import")
 @click.argument("file", type=click.Path(dir_okay=False))
-@click.option("--out", type=click.Path(dir_okay=False), help="Where to write it; standard output without.")
+@click.option(
+    "--out", type=click.Path(dir_okay=False), help="Write the experiment to this new file, instead of standard output."
+)
 def import_experiment(file: str, out: str | None) -> int:
     """Import a FILE of another tool.
 

@@ -28,7 +28,7 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
     is_flag=True,
     help="Exit with 1 if the second RUN is worse than the first, and with 6 if that cannot be judged.",
 )
-@click.option("--json", "as_json", is_flag=True, help="A JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as_json: bool) -> int:
     """Compare two runs, as before and after an upgrade: versions, outage, recovery, and what really differs.
 
@@ -49,7 +49,7 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
     ended = run_async(list_stored_runs())

@@ -26,10 +26,14 @@ def variable_options(command: F) -> F:
         "var_files",
         multiple=True,
         type=click.Path(exists=True, dir_okay=False),
-        help="Configuration and secrets as YAML or JSON, or a .env file of environment variables.",
+        help="Read configuration and secrets from this YAML, JSON or .env file.",
     )(command)
     return click.option(
-        "--var", "variables", multiple=True, metavar="NAME[:TYPE]=VALUE", help="A value for the file's configuration."
+        "--var",
+        "variables",
+        multiple=True,
+        metavar="NAME[:TYPE]=VALUE",
+        help="Set a value of the file's configuration.",
     )(command)
 
 
@@ -37,10 +41,24 @@ def runtime_options(command: F) -> F:
     """Add the options for strategies and dry runs, named as in `chaos run`."""
     for option in reversed(
         (
-            click.option("--dry", type=click.Choice(DRY_RUNS), help="Skip these; the console's faults are actions."),
-            click.option("--hypothesis-strategy", type=click.Choice(HYPOTHESIS_STRATEGIES), help="When to check it."),
-            click.option("--hypothesis-frequency", type=Seconds(0.1, 600), help="Seconds between two checks."),
-            click.option("--fail-fast", is_flag=True, help="The first check that fails ends the method."),
+            click.option(
+                "--dry",
+                type=click.Choice(DRY_RUNS),
+                help="Leave these activities out, as `chaos run --dry` does. The console's faults count as actions.",
+            ),
+            click.option(
+                "--hypothesis-strategy",
+                type=click.Choice(HYPOTHESIS_STRATEGIES),
+                help="Choose when the file's hypothesis is checked.",
+            ),
+            click.option(
+                "--hypothesis-frequency",
+                type=Seconds(0.1, 600),
+                help="Wait so many seconds between two checks of the hypothesis.",
+            ),
+            click.option(
+                "--fail-fast", is_flag=True, help="End the method at the first check of the hypothesis that fails."
+            ),
             click.option(
                 "--rollback-strategy",
                 type=click.Choice(ROLLBACK_STRATEGIES),

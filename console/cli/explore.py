@@ -50,12 +50,21 @@ EXPLORED_KINDS = (
 @click.command()
 @cluster_options
 @read_only_option
-@click.option("--for", "seconds", type=Seconds(20, 86_400), default=600.0, help="How long; 10m by default.")
 @click.option(
-    "--fault", "kinds", type=click.Choice(EXPLORED_KINDS), metavar="KIND", multiple=True, help="Only these faults."
+    "--for", "seconds", type=Seconds(20, 86_400), default=600.0, help="Begin new rounds for this time; 10m by default."
 )
-@click.option("--budget", metavar="CAMPAIGN", help="Keep to the budget of this campaign too.")
-@click.option("--out", type=click.Path(dir_okay=False, path_type=Path), help="Copy a schedule that fails here.")
+@click.option(
+    "--fault",
+    "kinds",
+    type=click.Choice(EXPLORED_KINDS),
+    metavar="KIND",
+    multiple=True,
+    help="Choose only from faults of this kind. The option may be repeated.",
+)
+@click.option("--budget", metavar="CAMPAIGN", help="Also keep to the budget in the file of this campaign.")
+@click.option(
+    "--out", type=click.Path(dir_okay=False, path_type=Path), help="Copy a schedule that fails to this new file."
+)
 @raw_option
 @click.option(
     "--oracle",
@@ -67,7 +76,7 @@ EXPLORED_KINDS = (
 )
 @click.option("--no-shrink", is_flag=True, help="Save a round that fails as it is, and start no crashed server.")
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; a round then fails.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def explore(
     seconds: float, kinds: tuple[str, ...], budget: str | None, out: Path | None, as_json: bool, **given: Any
 ) -> int:

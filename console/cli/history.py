@@ -49,8 +49,8 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
     help="register: read, write and cas are linearizable. set: no added element is lost. bank: the total stays.",
 )
 @click.option("--initial", metavar="JSON", callback=_parse_initial, help="The value of a register before any write.")
-@click.option("--negative-balances", "may_overdraw", is_flag=True, help="The bank allows them.")
-@click.option("--json", "as_json", is_flag=True, help="JSON.")
+@click.option("--negative-balances", "may_overdraw", is_flag=True, help="Allow negative balances in a bank's history.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json: bool) -> int:
     """Judge the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
 

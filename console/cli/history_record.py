@@ -25,11 +25,11 @@ class _Recording(NamedTuple):
 
 @click.command()
 @cluster_options
-@click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="How long to record; 60 s by default.")
+@click.option("--for", "seconds", type=Seconds(1, 3600), default=60.0, help="Record for this time; 60 s by default.")
 @raw_option
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; the check then fails.")
-@click.option("--dry-run", is_flag=True, help="Print what it would do.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, **given: Any) -> int:
     """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
     With a TiDB it uses SQL. Exit 0: valid, 1: violated or a server crashed, 3: refused, 6: unknown or not

@@ -31,6 +31,7 @@ from .common import (
     build_unobserved_failure,
     cluster_options,
     emit_json,
+    list_platform_options,
     print_table,
     read_only_option,
     run_async,
@@ -40,6 +41,7 @@ from .common import (
 )
 from .completion import KIND, TARGET
 from .injections import format_outcome, to_data
+from .slips import RenamedOption
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -47,13 +49,14 @@ if TYPE_CHECKING:
 
 BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a rate needs two lines
 RATES_TIMEOUT_S = 8.0
+DURATION_PREFIX = "duration="  # `:inject` takes it before the time
 REVERT_TOLD_S = 2.0  # an injection has ended a moment before its result is known; some end without one
 _USAGE_REFUSALS = ("UNKNOWN_KIND", "BAD_PARAMETER", "BAD_DURATION", "BAD_SELECTOR", "BAD_ABORT", "NO_TARGET")
 
 
 @click.command()
 @cluster_options
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def faults(as_json: bool, **given: Any) -> int:
     """List every fault kind, and whether it works here."""
     entries = run_async(_list_faults(build_options(**given, read_only=True, record=False, simulate=True)))
@@ -123,18 +126,42 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
 @click.command(cls=ClusterCommand)
 @click.argument("kind", shell_complete=KIND)
 @click.argument("target", shell_complete=TARGET)
+@click.argument("words", nargs=-1, metavar="[TIME] [NAME=VALUE]...")
 @cluster_options
-@click.option("--duration", type=Seconds(), metavar="S", help="Seconds until it is reverted by itself (1 to 600).")
-@click.option("--param", "params", multiple=True, metavar="NAME=VALUE", help="A parameter of the kind.")
-@click.option("--watch", is_flag=True, help="Stay until it has ended; ctrl+c reverts it.")
-@click.option("--abort-if", multiple=True, metavar="CONDITION", help="Revert it when this is true: 'errors > 5%'.")
-@click.option("--allow-quorum-loss", is_flag=True, help="Allow the loss of a majority, if the limit permits it.")
+@click.option(
+    "--for",
+    "--duration",
+    "duration",
+    cls=RenamedOption,
+    type=Seconds(),
+    help="Revert the fault after this time: 1 to 600 s.",
+)
+@click.option(
+    "--param",
+    "params",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Set a parameter of the fault; NAME=VALUE behind the target does the same.",
+)
+@click.option("--watch", is_flag=True, help="Stay until the fault has ended; ctrl+c reverts it.")
+@click.option(
+    "--abort-if",
+    multiple=True,
+    metavar="CONDITION",
+    help="Stay, and revert the fault as soon as this is true, such as 'errors > 5%'.",
+)
+@click.option(
+    "--allow-quorum-loss",
+    is_flag=True,
+    help="Allow PD or a region to lose its majority. The limit on targets still holds.",
+)
 @read_only_option
 @click.option("--dry-run", is_flag=True, help="Show what would happen; inject nothing.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def inject(
     kind: str,
     target: str,
+    words: tuple[str, ...],
     duration: float | None,
     params: tuple[str, ...],
     watch: bool,
@@ -144,13 +171,24 @@ def inject(
     as_json: bool,
     **given: Any,
 ) -> int:
-    """Inject KIND on TARGET and exit. The watchdog reverts it when its time is up. With --watch or --abort-if: stay.
+    """Inject KIND on TARGET and exit. The watchdog reverts the fault when its time is up.
 
     TARGET is a service or container name, a pattern (tikv*), several names (tikv0,tikv1), pd-leader, pd-follower,
     store-with-most-leaders, hottest-store, store-of-region:7, load, host:NAME, zone:NAME, a label (zone=a), n-1,
     n-2, a share (40%) or random: random, random:2, random:2@SEED. Numbers may have a unit: 30s, 5m, 100ms, 10%, 1GiB.
+
+    \b
+    Examples:
+      chaos-console inject kill tikv1
+      chaos-console inject latency pd-leader 30s delay=200
     """
-    fault = _find_fault(kind)
+    if kind not in FAULTS and words and (taken := _take_back_kind(given)):
+        words = (target, *words)
+        target = kind
+        kind = taken
+    fault = _find_fault(kind, target)
+    duration = _read_duration(words, duration)
+    params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
     stay = watch or bool(abort_if)
     if given.get("sim") and not stay and not dry_run:
         raise CommandError(
@@ -186,9 +224,35 @@ def _describe_end(injection: Injection) -> str:
     return f"reverted by itself after {injection.expires_wall - injection.began_wall:.0f} s"
 
 
-def _find_fault(kind: str) -> Fault:
+def _take_back_kind(given: dict[str, Any]) -> str | None:
+    """Return the kind that an option has taken for its value, as in `--local kill tikv1 30s`, and clear that value."""
+    for option in list_platform_options():
+        if option.is_value_optional and (value := given[option.name]) in FAULTS:
+            given[option.name] = ""
+            return str(value)
+    return None
+
+
+def _read_duration(words: Sequence[str], of_option: float | None) -> float | None:
+    """Return the time among the words behind the target, or else that of `--for`. Raises CommandError."""
+    texts = [word.removeprefix(DURATION_PREFIX) for word in words if "=" not in word.removeprefix(DURATION_PREFIX)]
+    try:
+        times = [parse_quantity(text, "s") for text in texts]
+    except ValueError as error:
+        raise CommandError(f"behind the target stand a time and NAME=VALUE: {error}", ExitCode.USAGE) from error
+    if of_option is not None:
+        times.append(of_option)
+    if len(times) > 1:
+        raise CommandError("the time of the fault is given twice", ExitCode.USAGE)
+    return next(iter(times), None)
+
+
+def _find_fault(kind: str, target: str) -> Fault:
     """Return the fault of this name. Raises CommandError."""
     known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
+    if kind not in known and target in known:
+        remedy = f"write `chaos-console inject {target} {kind}`"
+        raise CommandError(f"UNKNOWN_KIND: the kind comes before the target; {remedy}", ExitCode.USAGE)
     if kind not in known:
         raise CommandError(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
     return known[kind]

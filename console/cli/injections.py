@@ -45,7 +45,7 @@ def format_outcome(r: Revert) -> str:
 @click.command()
 @click.argument("injection", required=False)
 @click.option("--keep-armed", is_flag=True, help="Revert everything without disarming.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     """Revert one INJECTION, or everything, whoever injected it. Reverting everything disarms each lab that had one."""
     from console.session.offline_revert import revert_labs
@@ -117,7 +117,7 @@ def _revert_to_data(r: Revert) -> dict[str, Any]:
 
 @click.command()
 @click.option("--all", "everything", is_flag=True, help="Include past injections.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def injections(everything: bool, as_json: bool) -> int:
     """List the live injections in every lab that this machine knows."""
     from console.session.offline_revert import list_injections, read_damage_warnings
@@ -140,7 +140,7 @@ def injections(everything: bool, as_json: bool) -> int:
 
 @click.command()
 @click.argument("reason")
-@click.option("--project", metavar="NAME", help="The lab's Compose project, where there are several.")
+@click.option("--project", metavar="NAME", help="Arm this project, if several are disarmed.")
 def arm(reason: str, project: str | None) -> int:
     """Allow injections again after the kill switch. The REASON is written to the audit log."""
     from console.session.offline_revert import arm_labs

@@ -21,15 +21,25 @@ MAX_SECONDS = 86_400
 @click.option(
     "--workload",
     type=click.Choice(list(READ_SHARE_BY_WORKLOAD), case_sensitive=False),
-    help="YCSB's a (50 % reads), b (95 %) or c (only reads); that of the settings by default.",
+    help="Run YCSB's workload a (50 % reads), b (95 %) or c (only reads). The default is in the settings.",
 )
 @click.option(
-    "--rate", type=click.IntRange(MIN_RATE, MAX_RATE), help="Operations a second; that of the settings by default."
+    "--rate",
+    type=click.IntRange(MIN_RATE, MAX_RATE),
+    help="Send so many operations a second. The default is in the settings.",
 )
-@click.option("--for", "seconds", type=Seconds(1, MAX_SECONDS), default=60.0, help="How long; 60 s by default.")
+@click.option(
+    "--for",
+    "seconds",
+    type=Seconds(1, MAX_SECONDS),
+    default=60.0,
+    help="Keep the load up for this time; 60 s by default.",
+)
 @raw_option
-@click.option("--dry-run", is_flag=True, help="Print what it would do.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object at the end, with every second.")
+@click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
+@click.option(
+    "--json", "as_json", is_flag=True, help="Print one JSON object at the end, with the figures of every second."
+)
 def load(
     workload: str | None, rate: int | None, seconds: float, is_raw: bool, dry_run: bool, as_json: bool, **given: Any
 ) -> int:

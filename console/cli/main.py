@@ -18,22 +18,29 @@ from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line, find_nearest, register_environment_secrets
 from console.settings import get_state_dir
 
+from .slips import correct_order, describe_misplaced
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
 
 IN_EXTRA = ""  # the table of the extras has the place
 # section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
 COMMANDS_BY_SECTION = {
-    "Start": {
+    "Most used": {
         "run": ("cli.run:run", "Open the console."),
-        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
         "demo": (IN_EXTRA, "Play a failure in chapters, from health to report."),
-        "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
         "up": ("platforms.docker.commands:up", "Start the lab and wait until it can take a fault."),
         "down": ("platforms.docker.commands:down", "Revert what is injected, then stop and remove the lab."),
         "doctor": ("cli.doctor:doctor", "Check what the console needs."),
+        "status": ("cli.status:status", "Show the state of the cluster."),
+        "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
+        "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
+        "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
+        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
+    },
+    "Learn": {
+        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
+        "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
     },
     "Look at a cluster": {
-        "status": ("cli.status:status", "Show the state of the cluster."),
         "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
         "incidents": ("cli.diagnose:incidents", "List the open incidents."),
         "diagnose": ("cli.diagnose:diagnose", "Watch for an incident and diagnose it."),
@@ -41,14 +48,10 @@ COMMANDS_BY_SECTION = {
         "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
     },
     "Break it, and put it back": {
-        "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
         "allow": ("platforms.processes.commands:allow", "Allow faults in a cluster of bare processes."),
         "load": ("cli.load:load", "Put a load on the cluster, and print what was served each second."),
-        "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "injections": ("cli.injections:injections", "List the live injections in every lab that this machine knows."),
-        "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
         "arm": ("cli.injections:arm", "Allow injections again after the kill switch."),
-        "experiment": ("cli.experiment:experiment", "Run and check experiments."),
         "verify": ("cli.verify:verify", "Check that all is well again after a RUN."),
     },
     "Look back": {
@@ -64,7 +67,7 @@ COMMANDS_BY_SECTION = {
     },
     "Run as a service": {
         "watch": (IN_EXTRA, "Observe, explain and alert until interrupted."),
-        "alerts": (IN_EXTRA, "The alert routes of `watch`."),
+        "alerts": (IN_EXTRA, "List and test the routes by which `watch` sends alerts."),
         "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
         "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
         "services": ("cli.status:services", "Check the services that the settings name."),
@@ -74,8 +77,8 @@ COMMANDS_BY_SECTION = {
         "export": ("cli.backup:export", "Print the whole database as JSON."),
         "completion": ("cli.completion:completion", "Print the completion script for a shell."),
         "sim": ("cli.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
-        "catalogue": (IN_EXTRA, "The failure modes of a cluster, and attacks on the console."),
-        "dev": ("cli.dev:dev", "Measure diagnoses and advice, build the helper image."),
+        "catalogue": (IN_EXTRA, "Test the console against the known failure modes of a cluster."),
+        "dev": ("cli.dev:dev", "Measure diagnoses and advice, or build the helper image."),
     },
 }
 # The older spelling of commands in the group `dev`, which goes on working.
@@ -91,12 +94,12 @@ class LazyGroup(click.Group):
         del ctx
         return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands by what they are for."""
-        del ctx
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by what they are for, and only then the options."""
         for section, rows in COMMANDS_BY_SECTION.items():
             with formatter.section(section):
                 formatter.write_dl([(f"{name:<10}", summary) for name, (_, summary) in rows.items()])
+        click.Command.format_options(self, ctx, formatter)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete the name of a command, or an option, without importing any command."""
@@ -154,8 +157,7 @@ def cli(ctx: click.Context, debug: bool) -> None:
 
 def run(arguments: list[str]) -> int:
     """Run a command line and return its exit code. Every failure is one line on stderr, never a traceback."""
-    if arguments and arguments[0].startswith("-") and arguments[0] not in ("-h", "--help", "--version", "--debug"):
-        arguments = ["run", *arguments]  # `chaos-console --read-only` is `chaos-console run --read-only`
+    arguments = correct_order(arguments, COMMANDS, lambda: resolve_name("console.cli.run:run"))
     register_environment_secrets()
     out, err = open_standard_streams()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
@@ -163,6 +165,8 @@ def run(arguments: list[str]) -> int:
         try:
             code = _run_click(arguments, decision)
             out.flush()
+            if code and (hint := describe_misplaced(arguments, COMMANDS)):
+                _print_error(hint)
         except OutputLostError as lost:
             if lost.reader_closed:
                 return decision.code or SIGPIPE_CODE

@@ -22,6 +22,7 @@ from console.reports.weekly_letter import load_week_context
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs
 from .result_output import find_route, send_report
+from .slips import RenamedOption
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
@@ -45,10 +46,19 @@ class Window(click.ParamType[float]):
 
 
 @click.command()
-@click.option("--window", type=Window(), default="7d", show_default=True, help="How far back: 12h, 7d, 4w.")
-@click.option("--simulated", is_flag=True, help="Of simulated clusters, not of live ones.")
-@click.option("--route", metavar="NAME", help="Send them by this route of the settings too.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option(
+    "--window", type=Window(), default="7d", show_default=True, help="Look back over this time, such as 12h, 7d or 4w."
+)
+@click.option(
+    "--sim",
+    "--simulated",
+    "simulated",
+    cls=RenamedOption,
+    is_flag=True,
+    help="Report on simulated clusters instead of live ones.",
+)
+@click.option("--route", metavar="NAME", help="Also send the figures by this alert route of the settings.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int:
     """Print key figures. These are uptime, detection, recovery, open critical tickets, time between incidents,
     confirmed hypotheses, answers to clients, drills, and the people on this machine.
@@ -76,8 +86,8 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
 
 
 @click.group(invoke_without_command=True)
-@click.option("--from", "since", metavar="YYYY-MM-DD", help="First day (UTC).")
-@click.option("--to", "until", metavar="YYYY-MM-DD", help="Last day (UTC), included.")
+@click.option("--from", "since", metavar="YYYY-MM-DD", help="Begin the report with this day (UTC).")
+@click.option("--to", "until", metavar="YYYY-MM-DD", help="End the report with this day (UTC), which is included.")
 @click.pass_context
 def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     """Print the report of a period, as Markdown.
@@ -85,7 +95,7 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     \b
     Examples:
       chaos-console report --from 2026-01-01 --to 2026-01-31
-      chaos-console report weekly --output week.eml
+      chaos-console report weekly --out week.eml
       chaos-console report weekly --route board        by an [[alerts]] route of the settings
     """
     if ctx.invoked_subcommand is not None:
@@ -117,10 +127,28 @@ def _parse_day(text: str, option: str) -> float:
 
 
 @report.command("weekly")
-@click.option("--output", metavar="FILE", help="Write it as a letter (.eml) there; - prints it.")
-@click.option("--route", metavar="NAME", help="Send it by this route of the settings: e-mail, or a chat.")
-@click.option("--simulated", is_flag=True, help="Of simulated clusters, not of live ones.")
-@click.option("--whole-days", is_flag=True, help="The seven days before today (UTC), so that weeks leave no gap.")
+@click.option(
+    "--out",
+    "--output",
+    "output",
+    cls=RenamedOption,
+    metavar="FILE",
+    help="Write the report to this file as an e-mail (.eml); - prints it.",
+)
+@click.option(
+    "--route", metavar="NAME", help="Send the report by this alert route of the settings, such as e-mail or a chat."
+)
+@click.option(
+    "--sim",
+    "--simulated",
+    "simulated",
+    cls=RenamedOption,
+    is_flag=True,
+    help="Report on simulated clusters instead of live ones.",
+)
+@click.option(
+    "--whole-days", is_flag=True, help="Report the seven days before today (UTC), so that weeks leave no gap."
+)
 def write_weekly_letter(output: str | None, route: str | None, simulated: bool, whole_days: bool) -> int:
     """Report today and the six days before it: runs, findings, targets and a plot, as text and HTML in one letter."""
     if route is not None:

@@ -29,7 +29,7 @@ OBSERVE_TIMEOUT_S = 6.0
 
 @click.command()
 @cluster_options
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def regions(as_json: bool, **given: Any) -> int:
     """List regions with their leaders and peers. Of more than 200, only troubled, hot and moving ones are listed.
     Exit 0: all are well, 1: some are not, 5: PD does not answer.

@@ -27,6 +27,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, load_experiment
+from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep
@@ -35,10 +36,28 @@ if TYPE_CHECKING:
 @click.command(cls=ClusterCommand)
 @click.argument("name")
 @cluster_options
-@click.option("--hold", type=Seconds(0.5, 60), default=2.0, show_default=True, help="Seconds that each fault lasts.")
-@click.option("--limit", type=click.IntRange(1, 50), help="Targets that may have a fault at once, for this rehearsal.")
-@click.option("--dry", is_flag=True, help="Show targets, refusals and reverts; inject nothing.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list of steps.")
+@click.option(
+    "--for",
+    "--hold",
+    "hold",
+    cls=RenamedOption,
+    type=Seconds(0.5, 60),
+    default=2.0,
+    show_default=True,
+    help="Hold each fault for this time.",
+)
+@click.option(
+    "--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this rehearsal."
+)
+@click.option(
+    "--dry-run",
+    "--dry",
+    "dry",
+    cls=RenamedOption,
+    is_flag=True,
+    help="Show targets, refusals and reverts; inject nothing.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the steps as a JSON list.")
 def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool, **given: Any) -> int:
     """Rehearse an experiment (a FILE or a name of the library): inject each fault briefly, revert it twice, verify it.
 

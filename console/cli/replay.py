@@ -25,6 +25,7 @@ from .common import (
     wait_until_observed,
 )
 from .console_screen import require_terminal, show_console
+from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -34,11 +35,17 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--json", "as_json", is_flag=True, help="Judge the record and print one JSON object.")
-@click.option("--blind", is_flag=True, help="Data-plane mode.")
-@click.option("--without", default="", metavar="A,B", help="Hide vantage points: docker, probe, pd, workload.")
+@click.option(
+    "--blind", is_flag=True, help="Diagnose without the platform's events; it tells only whether a server runs."
+)
+@click.option(
+    "--without", default="", metavar="A,B", help="Hide what these sources saw: docker, probe, pd or workload."
+)
 @click.option("--reveal", is_flag=True, help="Show the injected faults, and score the diagnosis.")
-@click.option("--speed", type=Number(0.25, 60), default=1.0, help="Playback speed.")
-@click.option("--theme", type=click.Choice(THEME_NAMES), help="Theme to begin with.")
+@click.option(
+    "--speed", type=Number(0.25, 60), default=1.0, help="Play the record so many times as fast as it was recorded."
+)
+@click.option("--theme", type=click.Choice(THEME_NAMES), help="Begin with this colour theme.")
 @click.option(
     "--record",
     "tape",
@@ -48,8 +55,10 @@ if TYPE_CHECKING:
     default=None,
     help="Write a tape (asciicast) instead of showing it; no terminal is needed.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Of the tape.")
-@click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Of the tape.")
+@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Give the tape this size.")
+@click.option(
+    "--format", "version", type=click.Choice(["2", "3"]), default="2", help="Write this version of asciicast."
+)
 def replay(
     file: Path,
     as_json: bool,
@@ -119,12 +128,19 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
-@click.option("--seconds", type=Seconds(1, 86_400), help="Seconds to record the cluster without a screen.")
-@click.option("--project", metavar="NAME", help="Compose project to record.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
+@click.option(
+    "--for",
+    "--seconds",
+    "seconds",
+    cls=RenamedOption,
+    type=Seconds(1, 86_400),
+    help="Record the cluster for this time, without a screen.",
+)
+@click.option("--project", metavar="NAME", help="Record the cluster in this project of Docker Compose.")
 @click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one.")
 def record(as_json: bool, seconds: float | None, **given: Any) -> int:
-    """List the flight records. With --seconds: make one without a screen."""
+    """List the flight records. With --for, make one without a screen."""
     from console.observe.record import list_records
 
     if seconds is not None:

@@ -24,12 +24,19 @@ if TYPE_CHECKING:
 
 @click.command()
 @cluster_options
-@click.option("--read-only", is_flag=True, help="Show everything, inject nothing.")
-@click.option("--theme", type=click.Choice(THEME_NAMES), help="Theme to begin with.")
+@click.option("--read-only", is_flag=True, help="Show everything, and refuse every injection.")
+@click.option("--theme", type=click.Choice(THEME_NAMES), help="Begin with this colour theme.")
 @click.option("--no-mouse", is_flag=True, help="Leave the mouse to the terminal.")
-@click.option("--fps", type=Number(0.2, 10), default=4.0, help="Frames per second, at most; a slow link gets fewer.")
+@click.option(
+    "--fps",
+    type=Number(0.2, 10),
+    default=4.0,
+    help="Draw at most so many frames a second. A slow connection gets fewer.",
+)
 @click.option("--web", is_flag=True, help="Serve the console to a browser on this machine.")
-@click.option("--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="With --web.")
+@click.option(
+    "--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="Serve --web at this port."
+)
 def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: bool, port: int, **given: Any) -> int:
     """Open the console.
 

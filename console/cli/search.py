@@ -36,7 +36,7 @@ _NAMING_OPTIONS = ("project", "pd", "docker_host", "sim", *(option.name for opti
 @click.argument("words", nargs=-1, required=True)
 @click.option("--logs", is_flag=True, help="Search the components' logs too; naming a cluster implies it.")
 @cluster_options
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> int:
     """Find WORDS in everything that is kept. It looks for all of them in tickets, their history, reports, the audit
     log, events in repositories, earlier questions with their answers, faults and scenarios, newest first.

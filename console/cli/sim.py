@@ -15,27 +15,47 @@ MOST_WARM_STORES = 200  # more stores than that have less of a past
 
 
 @click.command("sim")
-@click.option("--seed", type=int, default=1, show_default=True, help="Same seed, same cluster and same noise.")
-@click.option("--speed", type=Number(0.01, 1000), default=1.0, show_default=True, help="Simulated seconds per second.")
-@click.option("--stores", type=click.IntRange(1, 1000), default=3, show_default=True, help="TiKV stores.")
-@click.option("--regions", type=click.IntRange(1, 200_000), default=None, help="Regions.  [default: 4 per store]")
+@click.option(
+    "--seed",
+    type=int,
+    default=1,
+    show_default=True,
+    help="Repeat the cluster and the noise that this number stands for.",
+)
+@click.option(
+    "--speed",
+    type=Number(0.01, 1000),
+    default=1.0,
+    show_default=True,
+    help="Run the simulation so many times as fast as real time.",
+)
+@click.option("--stores", type=click.IntRange(1, 1000), default=3, show_default=True, help="Simulate so many stores.")
+@click.option(
+    "--regions", type=click.IntRange(1, 200_000), default=None, help="Simulate so many regions.  [default: 4 per store]"
+)
 @click.option(
     "--target",
     type=click.IntRange(0, 1_000_000),
     default=3000,
     show_default=True,
-    help="Operations/s of the load; 0: as fast as it goes.",
+    help="Let the load send so many operations a second; with 0, as many as it can.",
 )
-@click.option("--project", default="tikvlab", show_default=True, help="Compose project the containers belong to.")
+@click.option(
+    "--project", default="tikvlab", show_default=True, help="Give the simulated project of Docker Compose this name."
+)
 @click.option(
     "--engine",
     type=click.Choice(["20.10", "23.0", "24.0", "25.0", "27.5", "28.5", "29.1", "podman"]),
     default="27.5",
     show_default=True,
-    help="Which container engine it passes for.",
+    help="Imitate this version of a container engine.",
 )
 @click.option(
-    "--hosts", type=click.IntRange(1, 20), default=1, show_default=True, help="Machines, with an engine each."
+    "--hosts",
+    type=click.IntRange(1, 20),
+    default=1,
+    show_default=True,
+    help="Spread the cluster over so many machines, each with a Docker engine.",
 )
 @click.option("--kube", is_flag=True, help="Serve it as pods, by a simulated Kubernetes API with Chaos Mesh.")
 @click.option(

@@ -28,7 +28,7 @@ from .common import (
 
 @click.command()
 @cluster_options
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def spof(as_json: bool, **given: Any) -> int:
     """List single points of failure. These are PD members, stores and zones whose loss alone would interrupt service.
     Exit 1 if there is any.

@@ -49,7 +49,7 @@ ENGINE_WAIT_S = 10.0  # a frozen engine is known only when its first request has
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def services(as_json: bool) -> int:
     """Check the services that the settings name. Each is up, down or not configured: Prometheus, Grafana, Loki,
     Traefik, Vault, chats, mail, GitHub and the model.
@@ -68,15 +68,17 @@ def services(as_json: bool) -> int:
 
 @click.command()
 @cluster_options
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.option("--workload", is_flag=True, help="Wait until the client's throughput is known too (up to 30 s).")
-@click.option("--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Seconds to observe at most.")
+@click.option(
+    "--wait", "seconds", type=Seconds(0.5, 120), default=6.0, help="Wait at most this time for the cluster's answers."
+)
 @click.option(
     "--for",
     "least_s",
     type=Seconds(0, 600),
     default=0.0,
-    help="Observe so long first, for trouble that comes and goes.",
+    help="Observe the cluster for this time first, to find trouble that comes and goes.",
 )
 def status(as_json: bool, workload: bool, seconds: float, least_s: float, **given: Any) -> int:
     """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""

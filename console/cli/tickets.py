@@ -23,9 +23,10 @@ from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
+from .slips import RenamedOption
 
 STILL_INJECTED = "yes; the ticket names the fault after its revert"
-_json = click.option("--json", "as_json", is_flag=True, help="JSON.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
 @click.group()
@@ -45,8 +46,8 @@ def _list_injected_ids(found: list[Ticket]) -> set[str]:
 
 
 @tickets.command("list")
-@click.option("--all", "everything", is_flag=True, help="Resolved ones too.")
-@click.option("--project", metavar="NAME", help="Of this Compose project alone.")
+@click.option("--all", "everything", is_flag=True, help="List resolved tickets too.")
+@click.option("--project", metavar="NAME", help="List only the tickets of this project.")
 @_json
 def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
     """List the unresolved tickets, newest first."""
@@ -158,7 +159,14 @@ def add_note(ticket: str, text: tuple[str, ...], as_json: bool) -> int:
 
 @tickets.command("postmortem")
 @click.argument("ticket")
-@click.option("--output", metavar="FILE", help="Where to, instead of a new file in the data folder; - prints it.")
+@click.option(
+    "--out",
+    "--output",
+    "output",
+    cls=RenamedOption,
+    metavar="FILE",
+    help="Write the draft to this file instead of the data folder; - prints it.",
+)
 @_json
 def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
     """Write a draft of its post-mortem (Markdown): the known facts, the consequences, the open questions.
@@ -166,7 +174,7 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
     \b
     Examples:
       chaos-console tickets postmortem T3
-      chaos-console tickets postmortem T3 --output - | less
+      chaos-console tickets postmortem T3 --out - | less
     """
     from console.session.factory import describe_operator
 

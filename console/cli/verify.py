@@ -42,9 +42,11 @@ _RESULT_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 
 @click.command()
 @click.argument("run_id", metavar="RUN")
-@click.option("--docker-host", metavar="URL", help="The engine's address, if it has changed.")
+@click.option(
+    "--docker-host", metavar="URL", help="Use this address of the Docker engine, if it has changed since the run."
+)
 @click.option("--confirm", is_flag=True, help="If no check fails, confirm the rollback in your name in the audit log.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -> int:
     """Check that all is well again after a RUN. It is named by its id, or the beginning of it.
 

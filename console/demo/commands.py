@@ -101,21 +101,31 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
 
 
 @click.command()
+@click.argument("name", required=False, metavar="[SCENARIO]", shell_complete=DEMO_SCENARIO)
 @click.option(
     "--scenario",
-    default="store-kill",
+    hidden=True,  # the older spelling of the argument
     metavar="NAME|FILE.toml",
     shell_complete=DEMO_SCENARIO,
-    help="The scenario to play; --list names all.",
 )
 @click.option("--list", "listing", is_flag=True, help="List the scenarios.")
-@click.option("--notes", is_flag=True, help="For a second terminal: the presenter's notes, the next step, the time.")
+@click.option("--notes", is_flag=True, help="Show the presenter's notes of a demo that runs in another terminal.")
 @click.option("--auto", is_flag=True, help="Continue without key presses.")
-@click.option("--plain", is_flag=True, help="Plain lines even on a terminal.")
+@click.option("--plain", is_flag=True, help="Print plain lines instead of opening the screen.")
 @click.option(
-    "--target", default="", metavar="SELECTOR", shell_complete=TARGET, help="Replaces the scenario's: tikv1, random."
+    "--target",
+    default="",
+    metavar="SELECTOR",
+    shell_complete=TARGET,
+    help="Hit this target instead of the scenario's own, such as tikv1 or random.",
 )
-@click.option("--timeout", type=Seconds(1, 600), default=30.0, show_default=True, help="Seconds to wait for detection.")
+@click.option(
+    "--timeout",
+    type=Seconds(1, 600),
+    default=30.0,
+    show_default=True,
+    help="Wait at most this time for the fault to be detected.",
+)
 @click.option(
     "--record",
     "tape",
@@ -123,11 +133,14 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
     type=click.Path(path_type=Path),
     help="Write a tape (asciicast) of the demo on a simulated cluster; no terminal is needed.",
 )
-@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Of the tape.")
-@click.option("--format", "version", type=click.Choice(["2", "3"]), default="2", help="Of the tape.")
+@click.option("--size", default="120x40", show_default=True, metavar="COLUMNSxROWS", help="Give the tape this size.")
+@click.option(
+    "--format", "version", type=click.Choice(["2", "3"]), default="2", help="Write this version of asciicast."
+)
 @cluster_options
 def demo(
-    scenario: str,
+    name: str | None,
+    scenario: str | None,
     listing: bool,
     notes: bool,
     auto: bool,
@@ -141,12 +154,14 @@ def demo(
 ) -> int:
     """Play a failure in chapters, from health to report.
 
+    SCENARIO is a name that --list shows, or a script of your own; the default is store-kill.
+
     \b
     Examples:
-      chaos-console demo                                  on the screen; space goes on
-      chaos-console demo --scenario store-pause --auto    by itself
-      chaos-console demo --scenario ./mine.toml           a script of your own
-      chaos-console demo --record demo.cast --seed 1      a tape for `asciinema play`
+      chaos-console demo                                on the screen; space goes on
+      chaos-console demo store-pause --auto             by itself
+      chaos-console demo ./mine.toml                    a script of your own
+      chaos-console demo --record demo.cast --seed 1    a tape for `asciinema play`
     """
     from console.demo.script import load_scripts
 
@@ -156,7 +171,7 @@ def demo(
         return ExitCode.OK
     if notes:
         return _follow_notes()
-    script = _load_script(scenario)
+    script = _load_script(name or scenario or "store-kill")
     if tape is not None:
         return _record_tape(tape, script, size, version, target, timeout, **given)
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()

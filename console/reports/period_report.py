@@ -22,7 +22,7 @@ BOTTOM = 40
 DAY_S = 86400.0
 MAX_DAYS = 62
 MAX_ADVICE = 12
-SIMULATED_HINT = "Incidents of simulated clusters are left out; `chaos-console report weekly --simulated` has them."
+SIMULATED_HINT = "Incidents of simulated clusters are left out; `chaos-console report weekly --sim` has them."
 _SEVERITY_BY_ROLLBACK = {"FAILED": "critical", "PARTIAL": "critical"}
 
 

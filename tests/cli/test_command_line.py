@@ -149,7 +149,7 @@ def test_what_needs_no_cluster_works_without_one(arguments: tuple[str, ...]) -> 
 
 def test_help_names_no_limits_where_there_are_none() -> None:
     said = run_console("inject", "--help").stdout
-    assert "--duration S" in said
+    assert "--for TIME" in said
     assert "None" not in said
 
 

@@ -61,12 +61,12 @@ class AskRequest:
 
 @click.command()
 @click.argument("words", nargs=-1, metavar="[FILE] QUESTION")
-@click.option("--mode", metavar="NAME", default="", help="The kind of answer; --modes lists them.")
-@click.option("--modes", "list_modes", is_flag=True, help="List the modes.")
-@click.option("--ticket", metavar="T3", default="", help="The ticket whose conversation this continues.")
+@click.option("--mode", metavar="NAME", default="", help="Ask for this kind of answer; --modes lists the kinds.")
+@click.option("--modes", "list_modes", is_flag=True, help="List the kinds of answer that --mode takes.")
+@click.option("--ticket", metavar="T3", default="", help="Continue the conversation about this ticket.")
 @click.option("--record", "to", metavar="FILE", type=click.Path(path_type=Path), help="Add a model's answer to a file.")
-@click.option("--recorded", metavar="FILE", help="Answer from such a file, without a network.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--recorded", metavar="FILE", help="Answer from a file that --record has written, without a network.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @cluster_options
 def ask(
     words: tuple[str, ...],

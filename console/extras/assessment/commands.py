@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.option("--quick", is_flag=True, help="Only some of the questions.")
+@click.option("--quick", is_flag=True, help="Ask only some of the questions.")
 @click.option("--scripted", is_flag=True, help="A stand-in for the model answers, over the API's protocol.")
 @click.option(
     "--questions",
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     type=click.Choice(["everyday", "held-out"]),  # as in console/extras/assessment/question_file.py
     help="90 questions in users' words, or 30 that no answer was fitted to.",
 )
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def advice(quick: bool, scripted: bool, group: str | None, as_json: bool) -> int:
     """Ask the advisor 60 questions with known answers, or those of --questions."""
     return evaluate_advisor(quick=quick, scripted=scripted, group=group or "", as_json=as_json)
@@ -77,7 +77,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
 
 @click.group()
 def catalogue() -> None:
-    """The failure modes of a cluster, and attacks on the console."""
+    """Test the console against the known failure modes of a cluster."""
 
 
 def _load_scenarios() -> dict[str, Scenario]:
@@ -105,7 +105,7 @@ def _find_scenario(name: str) -> Scenario:
 
 
 @catalogue.command("list")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_scenarios(as_json: bool) -> int:
     """List the scenarios."""
     catalogued = _load_scenarios().values()
@@ -122,7 +122,7 @@ def list_scenarios(as_json: bool) -> int:
 
 @catalogue.command("show")
 @click.argument("id_", metavar="ID", shell_complete=FAILURE_MODE)
-@click.option("--json", "as_json", is_flag=True, help="A JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def show_scenario(id_: str, as_json: bool) -> int:
     """Show one scenario: signature, look-alikes, recommended action."""
     s = _find_scenario(id_)
@@ -158,9 +158,20 @@ def show_scenario(id_: str, as_json: bool) -> int:
 
 @catalogue.command("run")
 @click.argument("id_", metavar="ID|all", shell_complete=FAILURE_MODE_OR_ALL)
-@click.option("--seed", type=click.IntRange(0, 10**6), default=1, show_default=True)
-@click.option("--blind/--host-aware", default=True, show_default=True, help="Mode that is judged.")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option(
+    "--seed",
+    type=click.IntRange(0, 10**6),
+    default=1,
+    show_default=True,
+    help="Repeat the cases that this number stands for.",
+)
+@click.option(
+    "--blind/--host-aware",
+    default=True,
+    show_default=True,
+    help="Judge the diagnoses without, or with, the platform's events.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     """Stage failure modes on simulated clusters: each is defended, failed, or not checkable, with the evidence.
 

@@ -105,7 +105,7 @@ async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, ans
         )
 
 
-_json = click.option("--json", "as_json", is_flag=True, help="JSON.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
 
 @click.group()
@@ -153,8 +153,10 @@ def list_drills(as_json: bool) -> int:
 
 @drill.command("run")
 @click.argument("name", required=False, shell_complete=DRILL_OR_ALL)
-@click.option("--seed", type=click.IntRange(0, 2**31), help="Another seed is another case.")
-@click.option("--scripted", is_flag=True, help="Without a screen: a scripted operator does it right, and wrong.")
+@click.option("--seed", type=click.IntRange(0, 2**31), help="Choose the case of the drill by this number.")
+@click.option(
+    "--scripted", is_flag=True, help="Let a scripted operator do the drill without a screen, once right and once wrong."
+)
 @_json
 def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool) -> int:
     """Open the console on a drill; without a name on the next one for you.
@@ -286,7 +288,9 @@ def show_score(as_json: bool) -> int:
 
 
 @drill.command("progress")
-@click.option("--team", "whole_team", is_flag=True, help="Everybody who works with this data folder.")
+@click.option(
+    "--team", "whole_team", is_flag=True, help="Show the progress of everybody who works with this data folder."
+)
 @_json
 def show_progress(whole_team: bool, as_json: bool) -> int:
     """Show your progress by level, the drills that are due again, and the next one."""
@@ -330,7 +334,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
 
 @drill.command("reset")
 @click.argument("name", required=False, default="", shell_complete=DRILL)
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
 def reset_attempts(name: str, yes: bool) -> int:
     """Delete your attempts at one drill, or at all of them."""
     if name and name not in load_drills():
@@ -345,7 +349,13 @@ def reset_attempts(name: str, yes: bool) -> int:
 
 @drill.command("certificate")
 @click.argument("level", required=False)
-@click.option("--verify", "path", metavar="FILE", type=click.Path(path_type=Path), help="Check a certificate instead.")
+@click.option(
+    "--verify",
+    "path",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    help="Check this certificate instead of writing one.",
+)
 def write_certificate(level: str | None, path: Path | None) -> int:
     """Write and seal the certificate of a finished level: of LEVEL, or of your highest one."""
     if path is not None:

@@ -42,11 +42,15 @@ def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the options that all steps have."""
     for option in reversed(
         (
-            click.option("--topic", metavar="TEXT", help="What it is about."),
-            click.option("--session", metavar="NAME", help="Names the files. [default: the day and the topic]"),
-            click.option("--participants", metavar="A,B", default="", help="Who took part."),
-            click.option("--input", "inputs", metavar="FILE", multiple=True, help="A text of the discussion."),
-            click.option("--run", "run_id", metavar="RUN", help="An experiment's run."),
+            click.option("--topic", metavar="TEXT", help="Name the topic of the discussion."),
+            click.option(
+                "--session", metavar="NAME", help="Give the files this name. [default: the day and the topic]"
+            ),
+            click.option("--participants", metavar="A,B", default="", help="Name the people who took part."),
+            click.option(
+                "--input", "inputs", metavar="FILE", multiple=True, help="Read this file as a part of the discussion."
+            ),
+            click.option("--run", "run_id", metavar="RUN", help="Sum up this run of an experiment."),
             click.option(
                 "--local-model",
                 is_flag=True,
@@ -54,9 +58,15 @@ def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
                 "the first use downloads 840 MB.",
             ),
             click.option("--model-folder", metavar="FOLDER", help="Like --local-model, with the models from FOLDER."),
-            click.option("--out", metavar="FOLDER", default="synthesis_output", show_default=True),
+            click.option(
+                "--out",
+                metavar="FOLDER",
+                default="synthesis_output",
+                show_default=True,
+                help="Keep the files in this folder.",
+            ),
             click.option("--force", is_flag=True, help="Overwrite an existing session."),
-            click.option("--json", "as_json", is_flag=True, help="JSON."),
+            click.option("--json", "as_json", is_flag=True, help="Print the result as JSON."),
         )
     ):
         command = option(command)
@@ -119,9 +129,11 @@ def write_summary(**given: Any) -> int:
 
 
 @synth.command("verify")
-@click.option("--session", metavar="NAME", required=True)
-@click.option("--out", metavar="FOLDER", default="synthesis_output", show_default=True)
-@click.option("--json", "as_json", is_flag=True, help="JSON.")
+@click.option("--session", metavar="NAME", required=True, help="Check the files of this name.")
+@click.option(
+    "--out", metavar="FOLDER", default="synthesis_output", show_default=True, help="Keep the files in this folder."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if a byte has changed."""
     files = _create_session_files(session, out)

@@ -33,7 +33,7 @@ from console.settings import Settings
 
 
 @click.command("schedule")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def show_schedule(as_json: bool) -> int:
     """List the jobs that `watch` repeats. They stand in [schedule] of the settings, and run while a watch does."""
     settings = build_options().settings.schedule
@@ -62,7 +62,7 @@ def bot() -> None:
 
 
 @bot.command("commands")
-@click.option("--json", "as_json", is_flag=True, help="In the form that Discord registers.")
+@click.option("--json", "as_json", is_flag=True, help="Print the commands as the JSON that Discord registers.")
 def list_commands(as_json: bool) -> int:
     """List the commands that a chat can send."""
     from .chats import list_topics
@@ -105,7 +105,7 @@ def register_commands() -> int:
 
 @click.command()
 @cluster_options
-@click.option("--port", type=click.IntRange(1, 65535), help="Serve /metrics, /health and /ready there.")
+@click.option("--port", type=click.IntRange(1, 65535), help="Serve /metrics, /health and /ready at this port.")
 @click.option("--host", default="127.0.0.1", show_default=True, metavar="ADDRESS", help="The address to listen on.")
 def watch(port: int | None, host: str, **given: Any) -> int:
     """Observe, explain and alert until interrupted. This command cannot inject anything.
@@ -163,11 +163,11 @@ def _describe_start(project: str, settings: Settings, host: str, port: int | Non
 
 @click.group()
 def alerts() -> None:
-    """The alert routes of `watch`."""
+    """List and test the routes by which `watch` sends alerts."""
 
 
 @alerts.command("list")
-@click.option("--json", "as_json", is_flag=True, help="A JSON list.")
+@click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_routes(as_json: bool) -> int:
     """List the routes, without the addresses that are in the settings."""
     routes = build_options().settings.alerts

@@ -47,7 +47,15 @@ TRAITS = Traits(
         "oom": {"confirm": "docker inspect shows OOMKilled."},
         "cpu": {"confirm": "docker stats shows its CPU use, and whether that stays at a limit."},
     },
-    options=(ClusterOption("--engine", "engines", "HOST=CONTEXT", "One engine of several.", is_repeatable=True),),
+    options=(
+        ClusterOption(
+            "--engine",
+            "engines",
+            "HOST=CONTEXT",
+            "Use this Docker context for this host. Give the option once for each host of the cluster.",
+            is_repeatable=True,
+        ),
+    ),
     build_address=_build_address,
 )
 

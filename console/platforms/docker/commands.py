@@ -229,7 +229,9 @@ async def _revert_all(project: str) -> None:
 
 
 @click.command()
-@click.option("--docker-host", metavar="URL", help="Engine to build on instead of the docker CLI's.")
+@click.option(
+    "--docker-host", metavar="URL", help="Build on this Docker engine, instead of the one that `docker` uses."
+)
 def nettools(docker_host: str | None) -> int:
     """Build the fault helper's image (a few megabytes; its base image has to be present or downloadable)."""
     return run_async(_build_image(docker_host))

@@ -51,9 +51,19 @@ TRAITS = Traits(
         "cpu": {"confirm": "kubectl top pod shows its CPU use, and whether that stays at a limit."},
     },
     options=(
-        ClusterOption("--kube", "kube", "[CONTEXT]", "One on Kubernetes, or with --sim.", is_value_optional=True),
-        ClusterOption("--namespace", "namespace", "NS", "Its namespace, if not that of the context."),
-        ClusterOption("--cluster", "cluster", "NAME", "One of several in the namespace, or in --project."),
+        ClusterOption(
+            "--kube",
+            "kube",
+            "[CONTEXT]",
+            "Use a cluster on Kubernetes; with --sim, a simulated one.",
+            is_value_optional=True,
+        ),
+        ClusterOption(
+            "--namespace", "namespace", "NS", "Look in this namespace of Kubernetes, instead of the context's own."
+        ),
+        ClusterOption(
+            "--cluster", "cluster", "NAME", "Choose this cluster, if the namespace or the project has several."
+        ),
     ),
     build_address=_build_address,
 )

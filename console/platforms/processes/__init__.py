@@ -46,9 +46,13 @@ TRAITS = Traits(
     describe_nearby=_describe_nearby,
     options=(
         ClusterOption(
-            "--local", "local", "[TAG]", "The processes of this machine, as of a playground.", is_value_optional=True
+            "--local",
+            "local",
+            "[TAG]",
+            "Use a cluster that runs as processes of this machine, such as a `tiup playground`.",
+            is_value_optional=True,
         ),
-        ClusterOption("--tiup", "tiup", "NAME", "A cluster of `tiup cluster`, over ssh."),
+        ClusterOption("--tiup", "tiup", "NAME", "Use the cluster that `tiup cluster` knows by this name, over ssh."),
     ),
     build_address=_build_address,
 )

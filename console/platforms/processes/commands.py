@@ -30,9 +30,9 @@ from .platform import ProcessPlatform
 
 @click.command()
 @platform_options(ProcessLab.platform)
-@click.option("--yes", is_flag=True, help="Do not ask; for scripts.")
+@click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
 @click.option("--revoke", is_flag=True, help="Withdraw the consent.")
-@click.option("--json", "as_json", is_flag=True, help="One JSON object.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json: bool) -> int:
     """Allow faults in a cluster of bare processes. Until PD's cluster id is recorded, the console only observes.
 

@@ -1,0 +1,83 @@
+"""Test that the help has one name for each thing, and that common slips work or get the right line."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import click
+import pytest
+
+from console.cli.main import COMMANDS, cli, run
+from console.cli.run import run as default_command
+from console.cli.slips import correct_order, describe_misplaced
+
+OLDER_SPELLINGS = {"--duration", "--seconds", "--hold", "--output", "--simulated", "--address"}
+
+
+def list_options(command: click.Command) -> Iterator[click.Option]:
+    yield from (param for param in command.params if isinstance(param, click.Option) and not param.hidden)
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from list_options(command.get_command(context, name))
+
+
+def test_every_option_has_help_and_shows_no_older_spelling() -> None:
+    for option in list_options(cli):
+        names, _ = option.get_help_record(click.Context(cli))
+        assert option.help, names
+        assert not OLDER_SPELLINGS & set(names.replace(",", " ").split())
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("--sim status", "status --sim"),
+        ("--json --project lab tickets list --all", "tickets list --json --project lab --all"),
+        ("--local inject kill tikv1", "inject kill tikv1 --local"),
+        ("--sim", "run --sim"),
+        ("--project demo", "run --project demo"),
+        ("--kube demo --read-only", "run --kube demo --read-only"),
+        ("--project demo status", "status --project demo"),
+        ("--debug status", "--debug status"),
+        ("help experiment run", "experiment run --help"),
+        ("help", "--help"),
+        ("version", "--version"),
+        ("", ""),
+    ],
+)
+def test_the_command_comes_first(typed: str, meant: str) -> None:
+    assert correct_order(typed.split(), COMMANDS, lambda: default_command) == meant.split()
+
+
+def test_a_command_that_was_taken_for_a_name_gets_a_hint() -> None:
+    assert "`chaos-console status --local`" in describe_misplaced(["run", "--local", "status"], COMMANDS)
+    assert describe_misplaced(["run", "--local", "mine"], COMMANDS) is None
+
+
+def test_the_first_screen_of_the_help_has_the_ten_most_used_commands(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["help"]) == 0
+    first_words = {line.split()[0] for line in capsys.readouterr().out.splitlines()[:23] if line.strip()}
+    assert first_words >= {"run", "demo", "up", "down", "doctor", "status", "faults", "inject", "revert", "experiment"}
+
+
+@pytest.mark.parametrize(
+    ("typed", "words"),
+    [
+        ("inject tikv1 kill", "write `chaos-console inject kill tikv1`"),
+        ("inject latency tikv1 soon", "behind the target stand a time and NAME=VALUE"),
+        ("inject latency tikv1 30s --for 1m", "given twice"),
+        ("inject latency tikv1 deley=200", "no parameter 'deley'"),
+        ("inject --local latency tikv1 30s delay=1h", "delay = 3600000 ms is outside"),
+        ("demo consistensy", "consistency"),
+    ],
+)
+def test_a_slip_gets_the_right_line(typed: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(typed.split()) == 2
+    assert words in capsys.readouterr().err
+
+
+def test_a_shell_takes_what_the_command_line_of_the_screen_takes(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["--sim", "inject", "stop", "tikv1", "45s", "grace=3", "--dry-run", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["expires_s"] == 45
