@@ -142,7 +142,7 @@ class LazyGroup(click.Group):
 def cli(ctx: click.Context, debug: bool) -> None:
     """Break a TiKV cluster on purpose, see it before the cluster does, revert it.
 
-    Without a command the console opens: on the lab in Docker if there is one, else on a simulated cluster.
+    Without a command the console opens: on a scratch lab or the lab in Docker if one is up, else on a simulated one.
     """
     from console import log
 

@@ -218,6 +218,8 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
 
 
 def _describe_confirmation(state: RunState) -> str:
+    if state.has_ruined_lab:
+        return "every criterion held; the revert was a fresh lab, so no recovery was measured"
     if state.began is not None:
         return "every criterion held, and the system came back to its steady state"
     dry = state.experiment.runtime.dry

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -187,6 +188,15 @@ async def test_confirmed() -> None:
     assert picture.startswith("<svg")
     assert picture.rstrip().endswith("</svg>")
     assert "injected" in picture
+
+
+async def test_a_fresh_lab_is_no_recovery() -> None:
+    """It has no load, and nothing of the cluster that the fault has met."""
+    usual = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
+    ruining = dataclasses.replace(usual, method=(dataclasses.replace(usual.method[0], kind="lying-disk"),))
+    run = await run_experiment(FakeWorld(sick_after=True), ruining)
+    assert (run.status, run.steady_after, run.recovery_s) == (Status.CONFIRMED, None, None), run.why
+    assert "steady state" not in run.why
 
 
 ENDINGS: list[tuple[str, Callable[[], FakeWorld], Status, int, str]] = [

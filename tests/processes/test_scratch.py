@@ -19,7 +19,7 @@ import pytest
 
 from console.cli.main import run
 from console.faults.scratch import lifecycle
-from console.faults.scratch.evidence import get_evidence_folder, read_lab_files
+from console.faults.scratch.evidence import get_evidence_folder, read_ruined_logs
 from console.faults.scratch.kinds import RUINING_KINDS
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import ScratchRecord, find_standing_record, list_records, read_record, use_lab
@@ -97,6 +97,7 @@ def test_a_lab_comes_up_is_found_and_goes(programs: Path, capsys: pytest.Capture
     capsys.readouterr()
     run(["status", "--json"])
     assert json.loads(capsys.readouterr().out)["project"] == record.name
+    assert run(["allow", "--local", record.name, "--revoke"]) == 2
     assert run(["down"]) == 0
     assert (list_lab_processes(), record.folder.exists()) == ([], False)
 
@@ -157,17 +158,14 @@ async def test_each_ruin_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) 
         await revert(session)
         assert not kept.exists()
 
-        assert "has no table yet" in (await session.operations.preview(_DAMAGE_TABLE)).refusal.reason
+        of_table = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
+        assert "has no table yet" in (await session.operations.preview(of_table)).refusal.reason
         await inject(session, "damaged-file", "tikv1")
         assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
         await revert(session)
-        assert "the log is damaged" in (get_evidence_folder(record.name, 2) / "tikv1.log").read_text()
-        files = await read_lab_files(read_record(record.name))
-        assert "the log is damaged" in files["ruined-tikv1.log"]
-        assert files["lab.txt"].startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
-
-
-_DAMAGE_TABLE = InjectionRequest("damaged-file", "tikv1", {"table": 1}, allow_quorum_loss=True)
+        assert "the log is damaged" in read_ruined_logs(read_record(record.name))["tikv1"]
+        saved = (get_evidence_folder(record.name, 2) / "lab.txt").read_text()
+        assert saved.startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
 
 
 @pytest.mark.thorough

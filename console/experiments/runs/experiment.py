@@ -24,9 +24,10 @@ from console.experiments.criteria import list_oracles
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
 from console.faults.canary_access import LabCanaryAccess
+from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
-from console.faults.scratch.evidence import format_place
+from console.faults.scratch.evidence import format_place, read_ruined_logs
 from console.faults.scratch.record import ScratchRecord
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
@@ -331,7 +332,11 @@ async def _run_and_store(
 
 async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -> None:
     evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
-    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, await _find_scratch(session))
+    scratch = await _find_scratch(session)
+    if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
+        # The servers that run now are those of the fresh lab.
+        evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_ruined_logs, scratch)})
+    command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, remove_inline_secrets(run.experiment.raw), command, evidence)
 
 

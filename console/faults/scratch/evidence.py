@@ -19,8 +19,7 @@ from .lifecycle import get_host
 from .record import ScratchRecord
 
 EVIDENCE_FOLDER = "evidence"  # in the data folder
-LOG_LINES = 500  # of each server
-RUINED_PREFIX = "ruined-"  # of the files of the lab as it was before its last revert
+LOG_LINES = 2000  # of each server
 
 
 def get_evidence_folder(name: str, generation: int) -> Path:
@@ -28,16 +27,13 @@ def get_evidence_folder(name: str, generation: int) -> Path:
     return get_state_dir().absolute() / EVIDENCE_FOLDER / f"{name}-{generation}"
 
 
-async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
-    """Return a lab's versions, settings and log ends as redacted texts, by the names of their files.
-
-    If a revert has made the lab anew, the logs of the lab that it replaced are there too.
-    """
-    files = await _read_present(record)
+def read_ruined_logs(record: ScratchRecord) -> dict[str, str]:
+    """Return the saved ends of the logs of the lab that this one has replaced, by server. It blocks."""
+    logs = {}
     for path in sorted(get_evidence_folder(record.name, record.generation - 1).glob("*.log")):
         with contextlib.suppress(OSError, caps.ExcessError):
-            files[RUINED_PREFIX + path.name] = read_file(path, caps.OWN_FILE).decode(errors="replace")
-    return files
+            logs[path.stem] = read_file(path, caps.OWN_FILE).decode(errors="replace")
+    return logs
 
 
 async def save_evidence(record: ScratchRecord) -> None:
@@ -45,7 +41,7 @@ async def save_evidence(record: ScratchRecord) -> None:
     folder = get_evidence_folder(record.name, record.generation)
     make_private_folder(folder.parent)
     make_private_folder(folder)
-    for name, text in (await _read_present(record)).items():
+    for name, text in (await read_lab_files(record)).items():
         await asyncio.to_thread((folder / name).write_text, text, encoding="utf-8")
 
 
@@ -61,7 +57,8 @@ def format_up_command(record: ScratchRecord) -> str:
     return " ".join(["chaos-console up --scratch", format_place(record), f"--stores {record.spec.stores}", *settings])
 
 
-async def _read_present(record: ScratchRecord) -> dict[str, str]:
+async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
+    """Return a lab's versions, settings and log ends as redacted texts, by the names of their files."""
     versions = [f"{server}: {version}" for server, version in sorted(record.versions.items())]
     files = {"lab.txt": "\n".join([format_up_command(record), *versions, ""])}
     for server in record.spec.server_names:

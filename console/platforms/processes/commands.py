@@ -26,6 +26,7 @@ from console.tikv.tls import TlsError
 
 from .lab import ProcessLab
 from .platform import ProcessPlatform
+from .scratch_lab import ScratchLab
 
 
 @click.command()
@@ -44,6 +45,9 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
     if not (address := build_platform_address(local=local, tiup=tiup)):
         raise CommandError("name the cluster: --local [TAG] or --tiup NAME", ExitCode.USAGE)
     lab, servers = run_async(_find_cluster(address))
+    if isinstance(lab, ScratchLab):
+        message = f"{lab.project} is a scratch lab, which always allows faults; `chaos-console down` removes it"
+        raise CommandError(message, ExitCode.USAGE)
     if not yes and not revoke:
         _ask_operator(lab, servers)
     who = describe_operator()
