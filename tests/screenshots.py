@@ -19,7 +19,8 @@ from typing import Any
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg
 from console.demo.tape.virtual_session import play_demo
-from console.model.view import Level, View
+from console.model.cluster_level import Level
+from console.model.view import View
 from console.sim.server import SimServer
 from tests.animation import record_frames, write_animation
 

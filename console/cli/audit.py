@@ -102,7 +102,7 @@ def export_log() -> int:
 def accept_loss(reason: tuple[str, ...]) -> int:
     """Accept a loss in the log after you have examined it. The remaining rows stay, and a new row records the damage
     and your REASON. The key and anchor files beside the database are set aside, not deleted."""
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
     click.echo("nothing is wrong with the log" if check.fault is None else f"accepted: {check.fault}")

@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import click
 
@@ -299,7 +299,9 @@ async def start_session(options: Options) -> Session:
     """Open and start a session. Raises CommandError."""
     with pause_garbage_collection():
         from console.session.factory import open_session
+        from console.tikv.http_connections import load_http_client
 
+        load_http_client()
     try:
         session = await open_session(options)
     except OpenError as error:
@@ -318,7 +320,18 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
         await session.close(close_reason)
 
 
-async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
+class Observer(Protocol):
+    """A session, or the glance of a short command."""
+
+    @property
+    def cluster(self) -> Cluster: ...
+    @property
+    def has_instances(self) -> bool: ...
+    def is_probed(self, component: str) -> bool: ...
+    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool: ...
+
+
+async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, well_is_enough: bool = False) -> bool:
     """Wait until the engine (or PD, if there is no engine) and the stores have answered; return False on timeout.
 
     Args:
@@ -333,8 +346,7 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
         return all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role))
 
     def is_observed() -> bool:
-        cluster = session.view().cluster
-        has_instances = session.components.plan.instances is not None
+        cluster = session.cluster
         # The console is busy while it starts, so its first data is unreliable, and so is a port's silence later on.
         on_time = not is_console_delayed(cluster) or (
             cluster.t >= SETTLED_S and has_fresh_answers(cluster) and not list_silent(cluster)
@@ -344,7 +356,7 @@ async def wait_until_observed(session: Session, timeout_s: float = 15.0, *, well
         has_health_view = any(m.health for m in cluster.members.values())
         return bool(
             cluster.stores and cluster.leader and has_health_view and not _list_unobserved_stores(session) and on_time
-        ) and (not has_instances or bool(cluster.instances))
+        ) and (not session.has_instances or bool(cluster.instances))
 
     return await session.wait_until(is_observed, timeout_s)
 
@@ -379,11 +391,11 @@ def list_source_errors(cluster: Cluster) -> list[str]:
     return [clean_line(s.error, 300) for s in cluster.sources.values() if not s.ok and s.error]
 
 
-def _list_unobserved_stores(session: Session) -> list[str]:
+def _list_unobserved_stores(session: Observer) -> list[str]:
     """List the stores that PD has not named yet, or whose status port has not been probed."""
     from console.model.component_health import has_votes, is_leftover
 
-    cluster = session.view().cluster
+    cluster = session.cluster
     return [
         name
         for name, store in cluster.stores.items()
@@ -393,11 +405,11 @@ def _list_unobserved_stores(session: Session) -> list[str]:
     ]
 
 
-def build_unobserved_failure(session: Session) -> CommandError:
+def build_unobserved_failure(session: Observer) -> CommandError:
     """Build the failure for a cluster that cannot be observed: the cause is this machine's load or a source."""
     from console.model.cluster_level import describe_console_delay
 
-    cluster = session.view().cluster
+    cluster = session.cluster
     source_errors = [f"{s.name}: {s.error}" for s in cluster.sources.values() if not s.ok and s.error]
     unobserved_stores = _list_unobserved_stores(session)
     missing = f"there is no data yet from {', '.join(unobserved_stores[:3])}" if unobserved_stores else ""

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.model.cluster_level import list_open, list_reasons
+from console.model.cluster_level import Level, list_open, list_reasons
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
 from console.model.standing_trouble import list_notes
-from console.model.view import Level, View
+from console.model.view import View
 from console.settings import get_state_dir
 from console.storage import StorageError
 from console.storage.fault_times import find_fault, list_fault_times

@@ -55,7 +55,7 @@ def _has_terminal() -> bool:
 
 def record_refusal(name: str, why: str) -> None:
     """Write a refused experiment to the audit log. A log that cannot be written is said, and changes nothing."""
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
     try:

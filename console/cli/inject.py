@@ -16,16 +16,17 @@ from console.faults.watchdog_process import keep_watchdog_ready
 from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.own_process import pause_garbage_collection
+from console.model.platform import OpenError
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, describe_not_found
-from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 from console.session.options import Options
-from console.session.timeline import MAX_LINE_LENGTH
 from console.storage.database import DATABASE_FILE
 
 from .common import (
     ClusterCommand,
     CommandError,
+    Observer,
     Seconds,
     build_options,
     build_unobserved_failure,
@@ -205,7 +206,8 @@ def inject(
     with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
-        answer = run_async(_inject_and_leave(options, request, dry_run))
+        needs_session = options.sim or options.pd or options.blind or kind not in FAULTS or abort_if
+        answer = run_async((_inject_and_leave if needs_session else _inject_at_a_glance)(options, request, dry_run))
     if isinstance(answer, Preview):
         return _print_preview(answer, as_json)
     injected = _require_injected(answer)
@@ -249,6 +251,10 @@ def _read_duration(words: Sequence[str], of_option: float | None) -> float | Non
 
 def _find_fault(kind: str, target: str) -> Fault:
     """Return the fault of this name. Raises CommandError."""
+    if kind in FAULTS:
+        return FAULTS[kind]
+    from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
+
     known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
     if kind not in known and target in known:
         remedy = f"write `chaos-console inject {target} {kind}`"
@@ -287,7 +293,7 @@ def _choose_refusal_code(refusal: Refusal) -> ExitCode:
     return ExitCode.USAGE if refusal.code in _USAGE_REFUSALS else ExitCode.REFUSED
 
 
-async def _require_observed(session: Session) -> None:
+async def _require_observed(session: Observer) -> None:
     if not await wait_until_observed(session, well_is_enough=True):
         raise build_unobserved_failure(session)
 
@@ -305,14 +311,35 @@ async def _inject_and_leave(
         return await session.operations.inject(request)
 
 
-async def _wait_for_rates(session: Session, kind: str) -> None:
+async def _inject_at_a_glance(
+    options: Options, request: InjectionRequest, dry_run: bool
+) -> tuple[Injection, ...] | Refusal | Preview:
+    with pause_garbage_collection():
+        from console.session.glance import open_glance
+        from console.tikv.http_connections import load_http_client
+
+        load_http_client()
+    try:
+        async with open_glance(options) as glance:
+            if not dry_run:
+                glance.actor.prepare_injection(request.kind)
+            await _require_observed(glance)
+            if dry_run:
+                await _wait_for_rates(glance, request.kind)
+                return await glance.preview(request)
+            return await glance.inject(request)
+    except OpenError as error:
+        raise CommandError(str(error), error.code) from error
+
+
+async def _wait_for_rates(session: Observer, kind: str) -> None:
     """Wait until the engine has told what the components use, if the preview of this kind compares with that."""
 
     def has_rates() -> bool:
-        running = (c for c in session.view().cluster.instances.values() if c.state == "running")
+        running = (c for c in session.cluster.instances.values() if c.state == "running")
         return all(c.stats is not None and c.stats.cpu_pct is not None for c in running)
 
-    if needs_rates(kind) and session.view().cluster.traits.shows_usage:
+    if needs_rates(kind) and session.cluster.traits.shows_usage:
         await session.wait_until(has_rates, RATES_TIMEOUT_S)
 
 
@@ -385,7 +412,7 @@ def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
         emit_json([{**to_data(i), "aborted": tripped.get(i.id)} for i in ours])
     else:
         for i in ours:
-            note = clean_line(i.note, MAX_LINE_LENGTH)
+            note = clean_line(i.note)
             state = i.state.value
             click.echo(f"{i.id}: {i.kind} on {i.component}: {note if note.startswith(state) else f'{state}, {note}'}")
         for reason in tripped.values():

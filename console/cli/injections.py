@@ -9,6 +9,7 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Refusal, Revert
+from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line
 from console.storage import StorageError
 
@@ -48,8 +49,11 @@ def format_outcome(r: Revert) -> str:
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     """Revert one INJECTION, or everything, whoever injected it. Reverting everything disarms each lab that had one."""
-    from console.session.offline_revert import revert_labs
+    with pause_garbage_collection():
+        from console.session.offline_revert import revert_labs
+        from console.tikv.http_connections import load_http_client
 
+        load_http_client()
     done = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
     code = set_exit_code(_choose_exit_code(done))
     if as_json:

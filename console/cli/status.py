@@ -12,7 +12,7 @@ import click
 
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
-from console.model.cluster_level import describe_console_delay, list_open, list_reasons
+from console.model.cluster_level import Level, describe_console_delay, list_open, list_reasons
 from console.model.component import (
     PLAIN_ROLES,
     Role,
@@ -24,7 +24,7 @@ from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
 from console.model.story import build_story
-from console.model.view import Level, View
+from console.model.view import View
 from console.session.service_checks import ServiceChecks
 
 from .common import (

@@ -176,7 +176,7 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
       chaos-console tickets postmortem T3
       chaos-console tickets postmortem T3 --out - | less
     """
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     async def write_draft(db: Database) -> tuple[Ticket, str]:
         if output == "-":
@@ -225,7 +225,7 @@ def open_issue(ticket: str, as_json: bool) -> int:
 
 
 def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bool) -> int:
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     text = " ".join(words)
 

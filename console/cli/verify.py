@@ -71,7 +71,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
 
 
 async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     run = await runs.find_run(db, run_id)
     await audit.append(db, describe_operator(), "confirm", {"id": run.id if run else run_id, "unchecked": unchecked})

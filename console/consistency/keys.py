@@ -13,7 +13,8 @@ from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, Ending
 from console.model.platform import PlatformError
 from console.tikv.pd_client import PdClient
-from console.tikv.raw_client import SCAN_LIMIT, RawClient, ask_region
+from console.tikv.raw_client import SCAN_LIMIT, RawClient
+from console.tikv.region_route import ask_region
 
 SPLIT_DEADLINE_S = 20.0
 RETRY_S = 0.25

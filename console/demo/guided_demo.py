@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from console.cluster.own_load import has_client, is_serving_load
 from console.model.cluster import name_vantage
-from console.model.cluster_level import count_well
+from console.model.cluster_level import Level, count_well
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import judge_components
 from console.model.diagnosis import DiagnosisRun, format_confidence
@@ -18,7 +18,6 @@ from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
 from console.model.platform import PlatformError
-from console.model.view import Level
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL
 from console.observe.supervised_source import run_meanwhile

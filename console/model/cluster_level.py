@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from .cluster import Cluster, Store
 from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
@@ -11,12 +13,24 @@ from .consistency import CHECKED_COMPONENT
 from .finite_number import parse_whole
 from .incident import Incident
 from .standing_trouble import Trouble, find_troubles
-from .view import Level, View
 from .vocabulary import Symptom
+
+if TYPE_CHECKING:
+    from .view import View
 
 DEFAULT_REPLICAS = 3
 LOADING_WORDS = "the client is loading"
 WORKING_INTERVALS = 2  # in a row; the first one after the loading may still hold its last records
+
+
+class Level(StrEnum):
+    """The state of the cluster as one word."""
+
+    GREEN = "GREEN"  # no problem is seen
+    YELLOW = "YELLOW"  # one incident; every majority holds and clients are served
+    ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
+    RED = "RED"  # a majority is lost, or the consistency check has found a violation
+    BLIND = "BLIND"  # the console cannot observe the cluster
 
 
 def describe_wait(cluster: Cluster) -> str:

@@ -9,12 +9,15 @@ import math
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from .cluster import Cluster, Interval, Store, is_instance_source
 from .cluster_level import count_well
 from .component import Role
 from .component_health import has_votes, is_unable_to_lead, list_failing
-from .experiment import Sample, SteadyStateLimits
+
+if TYPE_CHECKING:
+    from .experiment import Sample, SteadyStateLimits
 
 
 def describe_load(cluster: Cluster, names: Iterable[str]) -> str:

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import getpass
 import os
 import resource
+import socket
 import sys
 import time
 from collections.abc import Iterator
@@ -78,3 +80,12 @@ def build_own_environment() -> dict[str, str]:
     kubeconfigs = [os.path.abspath(path) for path in os.environ.get("KUBECONFIG", "").split(os.pathsep) if path]
     kubeconfig = {"KUBECONFIG": os.pathsep.join(kubeconfigs)} if kubeconfigs else {}
     return {**os.environ, **kubeconfig, "PYTHONPATH": os.pathsep.join(filter(None, (PACKAGE_ROOT, python_path)))}
+
+
+def describe_operator() -> str:
+    """Return user, machine and process, for journal and audit log."""
+    try:
+        name = getpass.getuser()
+    except (KeyError, OSError):
+        name = str(os.getuid())
+    return f"{name}@{socket.gethostname()} pid {os.getpid()}"

@@ -13,14 +13,14 @@ from .ailments import DEAD, RECOVERING, UNSEEN, Ailment, get_ailment, read_ailme
 from .client_account import build_account
 from .client_course import ClientCourse, trace_clients
 from .cluster import Cluster
-from .cluster_level import find_lost_majority
+from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
 from .component_health import judge_components
 from .consistency import Verdict
 from .diagnosis import Diagnosis
 from .incident import Incident
 from .text import format_duration
-from .view import Level, View
+from .view import View
 from .vocabulary import FaultWord
 
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from .client_account import ClientAccount
 from .cluster import EMPTY_MAPPING, Cluster
+from .cluster_level import Level
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, Revert
 from .incident import Incident
@@ -54,16 +55,6 @@ class Mode(StrEnum):
     LIVE = "LIVE"
     SIMULATED = "SIMULATED"
     REPLAY = "REPLAY"
-
-
-class Level(StrEnum):
-    """The state of the cluster as one word."""
-
-    GREEN = "GREEN"  # no problem is seen
-    YELLOW = "YELLOW"  # one incident; every majority holds and clients are served
-    ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
-    RED = "RED"  # a majority is lost, or the consistency check has found a violation
-    BLIND = "BLIND"  # the console cannot observe the cluster
 
 
 @dataclass(frozen=True, slots=True)

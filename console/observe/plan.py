@@ -136,6 +136,10 @@ class Sources:
         """Whether the stores are so many that minutes may pass until one is asked."""
         return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
 
+    def is_probed(self, component: str) -> bool:
+        """Return whether a store's own port is probed within seconds."""
+        return component in self.directory.status_urls and not self.asks_in_round
+
     def start(self) -> None:
         """Begin to observe."""
         self._tasks.start("tick", self._emit_ticks())

@@ -14,7 +14,8 @@ from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.reads import READER, ROUND_KIND
 from console.tikv.pd_client import PdClient
-from console.tikv.raw_client import RawClient, RegionRoute, parse_region
+from console.tikv.raw_client import RawClient
+from console.tikv.region_route import RegionRoute, parse_region
 
 from .clock import Clock
 from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample

@@ -8,8 +8,9 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Any, Protocol
 
+from console.boundary import caps
 from console.model.observation import CONSOLE, Observation
-from console.model.text import clean_line
+from console.model.text import clean_line, clean_structure
 
 from .clock import Clock
 
@@ -18,6 +19,13 @@ FIRST_BACKOFF_S = 0.5
 MAX_BACKOFF_S = 8.0
 LOG = logging.getLogger(__name__)
 HEALTH_REPEAT_S = 2.0  # interval at which unchanged health is reported again, so that a record shows it
+MAX_NAME_LENGTH = 300  # characters of an observation's source and kind
+
+
+def clean_observation(obs: Observation, t: float) -> Observation:
+    """Return an observation at the time `t`, with text that is printable and has no secrets."""
+    data = clean_structure(obs.data, caps.MAX_TEXT_LENGTH)
+    return Observation(t, clean_line(obs.src, MAX_NAME_LENGTH), clean_line(obs.kind, MAX_NAME_LENGTH), data)
 
 
 class SourceError(Exception):

@@ -5,38 +5,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
-import getpass
-import os
-import socket
 import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Any
 
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.faults.actor import Actor
 from console.faults.lab import Lab, build_tls
-from console.faults.lab_control import Policy
-from console.faults.platform import Platform, WantedLab, find_platform
-from console.faults.scratch.record import find_standing_record
-from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
 from console.model.platform import (
     KUBE_SCHEME,
-    NoClusterError,
     OpenError,
-    PlatformError,
-    list_platform_names,
-    load_traits,
 )
 from console.model.session_events import Noted
 from console.model.view import SIMULATED_SOURCE, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.settings import remove_cluster_settings
-from console.storage import Database, StorageError
-from console.storage.labs import EMBEDDED_PREFIX, close_ended_simulations, remember_lab
+from console.storage import StorageError
+from console.storage.labs import EMBEDDED_PREFIX
 from console.storage.leases import CONSOLE_LEASE, has_living_holder
 from console.storage.runs import list_needed_records
 from console.tikv.address import join_address, split_address
@@ -46,6 +33,7 @@ from console.tikv.tls import TlsError
 from .components import SessionResources
 from .flight_recorder import Recording, remove_old_records
 from .keeper import LabSupervisor
+from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor
 from .live import Session
 from .options import Options
 from .wiring import build_session
@@ -62,34 +50,14 @@ async def open_session(options: Options) -> Session:
     """
     if options.pd:
         return await _open_pd_only(options)
-    is_named = options.wanted_address or options.project or options.sim
-    if not is_named and (scratch := find_standing_record()) is not None:
-        options = replace(options, address=scratch.address, project=scratch.name)
-    try:
-        platform = find_platform(options.wanted_address)
-    except PlatformError as error:
-        raise OpenError(str(error), ExitCode.USAGE) from error
     if options.sim is True:
-        return await _open_simulated(platform, options, "")
-    wanted = WantedLab(
-        options.wanted_address, options.project or "", options.cluster, options.sim is False, options.settings
-    )
+        return await _open_simulated(options, "")
     try:
-        lab = await platform.find_lab(wanted)
-    except OpenError as error:
-        if wanted.address or wanted.project:
-            raise
-        nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
-        why = "; ".join(filter(None, (*nearby, str(error))))
-        if not isinstance(error, NoClusterError):
-            raise OpenError(why, error.code) from error
+        lab = await find_wanted_lab(options)
+    except NothingNamedError as error:
         if not options.simulate:
-            raise OpenError(f"{why}; use --sim for a simulated cluster") from error
-        return await _open_simulated(platform, options, why)
-    except PlatformError as error:
-        raise OpenError(str(error)) from error
-    except TlsError as error:
-        raise OpenError(f"[tls]: {error}", ExitCode.USAGE) from error
+            raise
+        return await _open_simulated(options, error.why)
     return await open_on_lab(options, lab, Clock())
 
 
@@ -100,29 +68,13 @@ async def open_on_lab(
     mode = Mode.SIMULATED if lab.is_simulated else Mode.LIVE
     closers = (lab.disconnect, *more_closers)
     try:
-        db = await Database.open_in(options.home, repair=not options.read_only)
-    except StorageError as error:
+        actor = await open_actor(options, lab, clock)
+    except OpenError:
         for closer in closers:
             await closer()
-        raise OpenError(
-            f"the journal cannot be opened, so nothing could be reverted after a crash: {error}", ExitCode.NOT_RUN
-        ) from error
-    with contextlib.suppress(StorageError):  # the session itself reports that nothing can be written, and goes on
-        await close_ended_simulations(db)
-        await remember_lab(db, lab.id, lab.address, lab.project)
-    policy = Policy(
-        who=describe_operator(),
-        owner=DETACHED_OWNER if options.detached else f"console {uuid.uuid4().hex[:12]}",
-        limit=options.settings.safety.limit,
-        reverts_only_own=options.own,
-        read_only="started with --read-only" if options.read_only else "",
-        seed=options.seed,
-    )
-
-    async def ensure_watchdog() -> None:
-        await ensure_watchdog_running(db, db.path, lab.address, lab.project, lab.id)
-
-    actor = Actor(lab, db, policy, clock=clock.now, before_first=None if lab.is_embedded else ensure_watchdog)
+        raise
+    db = actor.db
+    policy = actor.policy
     keeper = LabSupervisor(actor, db)
     if not options.read_only and not options.detached:
         policy.read_only = await keeper.claim_lease()
@@ -180,15 +132,6 @@ def _format_record_start(wall: float) -> str:
     return datetime.datetime.fromtimestamp(wall, datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def describe_operator() -> str:
-    """Return user, machine and process, for journal and audit log."""
-    try:
-        name = getpass.getuser()
-    except (KeyError, OSError):
-        name = str(os.getuid())
-    return f"{name}@{socket.gethostname()} pid {os.getpid()}"
-
-
 # -- PD only ----------------------------------------------------------------------------------------------------------
 
 
@@ -226,9 +169,10 @@ async def _open_pd_only(options: Options) -> Session:
 # -- simulated ---------------------------------------------------------------------------------------------------------
 
 
-async def _open_simulated(platform: Platform[Any], options: Options, why: str) -> Session:
+async def _open_simulated(options: Options, why: str) -> Session:
     from console.sim.server import SimServer
 
+    platform = choose_platform(options.wanted_address)
     seed = options.seed if options.seed is not None else 1
     kube = options.address.startswith(KUBE_SCHEME)
     server = SimServer(seed=seed, speed=options.speed, engine="27.5", kube=kube)

@@ -8,7 +8,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from console.boundary import caps
 from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.diagnose.pipeline import JudgedIncident
 from console.extras import load_extra
@@ -23,12 +22,13 @@ from console.model.platform import PlatformError
 from console.model.private_text import hide_private
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted, SessionEvent
-from console.model.text import clean_line, clean_structure
+from console.model.text import clean_line
 from console.model.view import Chapter, ComponentDetails, View
 from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
-from console.observe.supervised_source import Tasks
+from console.observe.supervised_source import Tasks, clean_observation
 
+from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .components import SessionResources
 from .contests import DecidingTests
@@ -41,7 +41,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
-from .sinks import ChangeCounter, IncidentChanges, Sinks
+from .sinks import IncidentChanges, Sinks
 from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
 from .timeline import Timeline
@@ -49,7 +49,6 @@ from .verdict import find_earlier_start
 from .watch_diary import WatchDiary
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
-MAX_NAME_LENGTH = 300  # characters of an observation's source and kind
 YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
 CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
@@ -171,12 +170,7 @@ class Session:
         """
         # The session judges the times that its record has, in their order, so that a replay finds the same incidents.
         self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
-        obs = Observation(
-            self._fed_t,
-            clean_line(obs.src, MAX_NAME_LENGTH),
-            clean_line(obs.kind, MAX_NAME_LENGTH),
-            clean_structure(obs.data, caps.MAX_TEXT_LENGTH),
-        )
+        obs = clean_observation(obs, self._fed_t)
         if self.components.recording is not None:
             self.components.recording.write(obs, cleaned=True)
         pipeline = self.components.pipeline
@@ -264,7 +258,17 @@ class Session:
 
     def is_probed(self, component: str) -> bool:
         """Return whether a store's own port is probed within seconds."""
-        return component in self.sources.directory.status_urls and not self.sources.asks_in_round
+        return self.sources.is_probed(component)
+
+    @property
+    def cluster(self) -> Cluster:
+        """The present state of the cluster."""
+        return self.components.pipeline.cluster
+
+    @property
+    def has_instances(self) -> bool:
+        """Whether a platform lists the instances; else only PD is known."""
+        return self.components.plan.instances is not None
 
     @property
     def judged(self) -> tuple[JudgedIncident, ...]:

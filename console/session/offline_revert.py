@@ -15,7 +15,7 @@ from console.faults.platform import describe_sweep, find_platform, get_platform
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.correlation import correlate_call
 from console.model.fault import Injection, InjectionState, Refusal, Revert
-from console.model.own_process import build_own_command, build_own_environment
+from console.model.own_process import build_own_command, build_own_environment, describe_operator
 from console.model.platform import MEMBERS_MARK, PlatformError
 from console.model.text import clean_line
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
@@ -36,8 +36,6 @@ from console.storage.labs import (
     set_disarmed,
 )
 from console.tikv.tls import TlsError
-
-from .factory import describe_operator
 
 ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 

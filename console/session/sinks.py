@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import logging
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -28,33 +26,6 @@ from console.model.session_events import (
 from .flight_recorder import Recording
 
 LOG = logging.getLogger(__name__)
-
-
-class ChangeCounter:
-    """`version` rises with every change, `news` only with events."""
-
-    def __init__(self) -> None:
-        self.version = self.news = 0
-        self._changed = asyncio.Event()
-
-    def note_change(self, *, news: bool = True) -> None:
-        """Count a change and wake everyone who waits for one."""
-        self.version += 1
-        self.news += news
-        self._changed.set()
-
-    def wake_waiting(self) -> None:
-        """Let `wait_until` check its condition again, although nothing has changed here."""
-        self._changed.set()
-
-    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
-        """Wait until a condition is true; return False if it is still false after `seconds` of real time."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while not condition():
-                    self._changed.clear()
-                    await self._changed.wait()
-        return condition()
 
 
 class Sinks:

@@ -17,7 +17,7 @@ from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import JudgedIncident
 from console.model.client_account import build_account
 from console.model.cluster import Cluster
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import Level, judge_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
 from console.model.incident import Incident
@@ -32,7 +32,6 @@ from console.model.session_events import (
 )
 from console.model.text import clean_line, format_utc_minute, pluralize
 from console.model.ticket import Ticket, format_end, identify_cause
-from console.model.view import Level
 from console.model.vocabulary import Symptom
 from console.storage import StorageError, tickets
 from console.storage.fault_times import link_to_faults

@@ -10,6 +10,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
+from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .components import SessionResources
 from .contests import DecidingTests
@@ -22,7 +23,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
-from .sinks import ChangeCounter, LogSink, RecordSink, Sinks
+from .sinks import LogSink, RecordSink, Sinks
 from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
 from .tickets import Tickets

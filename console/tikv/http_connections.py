@@ -9,8 +9,11 @@ Errors have the names of flight records (docs/flight-record.md), which are httpx
 from __future__ import annotations
 
 import contextlib
+import importlib
 import os
 import ssl
+import sys
+import threading
 from collections.abc import AsyncIterator, Mapping
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
@@ -25,6 +28,26 @@ if TYPE_CHECKING:
 
 MAX_CONNECTIONS = 16  # to one server
 IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
+_TRUST_VARIABLE = "SSL_CERT_FILE"
+
+
+def load_http_client() -> None:
+    """Import aiohttp without the system's certificates, whose reading would take most of that time.
+
+    The console hands a context of its own to every request with TLS. The variable that hides the certificates would
+    reach other threads too, so beside any the import is left to the first request.
+    """
+    if "aiohttp" in sys.modules or threading.active_count() > 1:
+        return
+    former = os.environ.get(_TRUST_VARIABLE)
+    os.environ[_TRUST_VARIABLE] = os.devnull
+    try:
+        importlib.import_module("aiohttp")
+    finally:
+        if former is None:
+            del os.environ[_TRUST_VARIABLE]
+        else:
+            os.environ[_TRUST_VARIABLE] = former
 
 
 class HttpError(Exception):

@@ -16,10 +16,11 @@ from console.demo.guided_demo import MAX_DEMO_S, GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import PlayOptions
 from console.model.cluster import Cluster, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster_level import Level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.observation import Reach
-from console.model.view import Chapter, Level, Mode, Timer, View
+from console.model.view import Chapter, Mode, Timer, View
 from console.session.live import Session
 
 Told = tuple[int, list[tuple[int, str]], GuidedDemo]

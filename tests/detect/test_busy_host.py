@@ -8,10 +8,9 @@ from random import Random
 import pytest
 
 from console.detect import Detection
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import Level, judge_level
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.view import Level
 from console.model.vocabulary import Symptom
 
 from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, USUAL_OPS, Stream, build_event

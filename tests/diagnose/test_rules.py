@@ -11,9 +11,8 @@ from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, score_signature
 from console.diagnose.signatures import Signature, load_signatures
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import Level, judge_level
 from console.model.component import Role
-from console.model.view import Level
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
 SIGNATURES = list(load_signatures().values())

@@ -12,8 +12,8 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
+from console.model.cluster_level import Level
 from console.model.observation import KUBE, HttpAnswer, Reach
-from console.model.view import Level
 from console.observe import probe
 from console.platforms.kubernetes.api import port_bridge
 from console.platforms.kubernetes.api.port_bridge import PortBridge

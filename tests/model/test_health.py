@@ -6,7 +6,7 @@ import pytest
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
-from console.model.cluster_level import count_well, find_lost_majority, is_unobservable, judge_level
+from console.model.cluster_level import Level, count_well, find_lost_majority, is_unobservable, judge_level
 from console.model.component import Role
 from console.model.component_health import (
     Condition,
@@ -18,7 +18,6 @@ from console.model.component_health import (
     list_silent,
 )
 from console.model.observation import Reach
-from console.model.view import Level
 
 HEALTHY_PROBE = Probe(Reach.OK, at=9.0, last_ok=9.0)
 SILENT_ONCE = Probe(Reach.SILENT, at=9.0, misses=1)

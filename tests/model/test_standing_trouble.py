@@ -7,11 +7,10 @@ import pytest
 from console.cluster.fold import fold_all
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
-from console.model.cluster_level import judge_level, list_reasons
+from console.model.cluster_level import Level, judge_level, list_reasons
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.standing_trouble import find_troubles, list_notes
-from console.model.view import Level
 
 WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
 FULL = "TiKV refuses writes below its reserve, by default 5 GiB"

@@ -13,7 +13,7 @@ from console.model.platform import OpenError
 from console.model.view import Mode
 from console.platforms.docker import search
 from console.platforms.docker.engine import find_endpoint as docker_endpoint
-from console.session import factory
+from console.session import lab_opening
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings, TlsSettings
@@ -25,7 +25,7 @@ def nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A machine without any engine."""
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "no-docker"))
     monkeypatch.setattr(search, "_is_engine_listening", lambda where: False)
-    monkeypatch.setattr(factory, "list_platform_names", tuple)  # a real cluster on this machine would be mentioned
+    monkeypatch.setattr(lab_opening, "list_platform_names", tuple)  # a real cluster on this machine would be mentioned
 
 
 def build_options(tmp_path: Path, **given: object) -> Options:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
+from console.model.cluster_level import Level
 from console.model.consistency import CheckPhase, CheckState, CheckTick, Ending, Judgement, Operation, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.model.fault import InjectionState
@@ -30,7 +31,6 @@ from console.model.view import (
     ExperimentEntry,
     ExperimentRun,
     Gauge,
-    Level,
     Mode,
     Playback,
     RevertProgress,

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 
 from console.model.changed_copy import replace
 from console.model.cluster import Interval
+from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
 from console.model.incident import Incident
-from console.model.view import Level, RevertProgress, TimelineEvent, Timer, View
+from console.model.view import RevertProgress, TimelineEvent, Timer, View
 
 from . import fakes, happenings, parts
 from .fake_session import FakeSession

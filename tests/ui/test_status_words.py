@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
+from console.model.cluster_level import Level
 from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
 from console.model.fault import InjectionState
 from console.model.story import build_story
-from console.model.view import DrillSheet, Level, Mode
+from console.model.view import DrillSheet, Mode
 from console.ui.status_words import (
     choose_console_word,
     find_stalest_source,

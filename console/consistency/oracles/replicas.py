@@ -20,7 +20,8 @@ from console.model.consistency import Ending
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import join_words, pluralize
-from console.tikv.raw_client import Checksum, RegionRoute, parse_region
+from console.tikv.raw_client import Checksum
+from console.tikv.region_route import RegionRoute, parse_region
 
 from .judge import Judge, OracleClients
 

@@ -19,10 +19,10 @@ from console.experiments.parser import ExperimentDocument, ReadingError, read_do
 from console.experiments.run_state import RunState
 from console.experiments.validation import check_experiment
 from console.model.campaign import Campaign, CampaignSpending, CampaignState, ItemState
+from console.model.cluster_level import Level
 from console.model.experiment import Experiment, Run, Status
 from console.model.fault import Outcome
 from console.model.text import clean_line
-from console.model.view import Level
 from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database, StorageError, audit, campaigns

@@ -6,7 +6,7 @@ import re
 
 from console.faults.guard import MAX_DURATION_S
 from console.model.cluster import Probe, Store
-from console.model.cluster_level import count_well, list_reasons
+from console.model.cluster_level import Level, count_well, list_reasons
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     Condition,
@@ -20,7 +20,7 @@ from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops, measure_stores_p99_ms
 from console.model.text import pluralize
-from console.model.view import Level, View
+from console.model.view import View
 
 from . import manual_lookup
 from .fact import AdviceRequest, Fact, format_list, format_live_source

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING
 
-from console.model.cluster_level import is_console_delayed
+from console.model.cluster_level import Level, is_console_delayed
 from console.model.fault import InjectionRequest
 from console.model.platform import PlatformError
-from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet, Level
+from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet
 
 from . import drill_score
 from .curtain import HiddenEvents, RepairError, parse_repair, repair_component

@@ -204,7 +204,7 @@ async def _write_files(
     db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
 ) -> dict[str, Any]:
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
-    from console.session.factory import describe_operator
+    from console.model.own_process import describe_operator
 
     everything = step == "all"
     notes = list[str]()

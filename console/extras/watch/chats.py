@@ -16,8 +16,8 @@ from console.boundary.secret_reference import resolve_secret
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_tensions
 from console.model.diagnosis import Advice
+from console.model.own_process import describe_operator
 from console.model.view import View
-from console.session.factory import describe_operator
 from console.session.live import Session
 from console.session.offline_revert import list_injections, revert_labs
 from console.settings import Settings

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from console.model.cluster_level import Level
 from console.model.component import SERVER_ROLES
 from console.model.component_health import judge_components
 from console.model.diagnosis import SEVERITIES
@@ -20,7 +21,7 @@ from console.model.session_events import (
     Injected,
     SessionEvent,
 )
-from console.model.view import Level, View
+from console.model.view import View
 
 MEASURE_PERIOD_S = 0.25
 MAX_DELAYS = 240  # delays: those of the last minute

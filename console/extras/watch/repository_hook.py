@@ -11,9 +11,9 @@ from pathlib import Path
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.web_api import ApiError
+from console.model.own_process import describe_operator
 from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
 from console.model.text import clean_line
-from console.session.factory import describe_operator
 from console.settings import GitHubSettings
 from console.storage import StorageError, audit, watch_news
 from console.storage.database import open_database

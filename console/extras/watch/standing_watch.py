@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 
 from console.boundary import caps
+from console.model.cluster_level import Level
 from console.model.platform import PlatformError
-from console.model.view import Level
 from console.session.live import Session
 from console.settings import ScheduleSettings, Settings
 from console.storage import StorageError

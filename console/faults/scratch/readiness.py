@@ -10,8 +10,8 @@ from console.model.finite_number import parse_whole
 from console.model.scratch import ScratchSpec
 from console.model.text import clean_line
 from console.tikv.pd_client import PdClient
-from console.tikv.raw_client import RegionRoute, parse_region
 from console.tikv.region_answers import is_learner
+from console.tikv.region_route import RegionRoute, parse_region
 
 REGIONS_PER_STORE = 2
 SPLIT_DEADLINE_S = 10.0

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from console.model.ailments import UNSEEN, Ailment, Links, LinkState
 from console.model.cluster import Cluster
+from console.model.cluster_level import Level
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     ComponentHealth,
@@ -19,7 +20,7 @@ from console.model.component_health import (
 from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current, judge_regions
 from console.model.story import Story, build_story
 from console.model.text import pluralize
-from console.model.view import Level, View
+from console.model.view import View
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import HARM_TONES, LoadState, find_load_state
 from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width

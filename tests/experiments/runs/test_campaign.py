@@ -19,9 +19,9 @@ from console.experiments.run_state import RunState
 from console.experiments.runs import campaign
 from console.experiments.runs.campaign import CampaignError, CampaignListener, CampaignRunner
 from console.model.campaign import Campaign, CampaignState, ItemState
+from console.model.cluster_level import Level
 from console.model.experiment import Experiment, Run, Sample, Status
 from console.model.fault import Outcome
-from console.model.view import Level
 from console.reports.campaign_report import CampaignRecord, build_report, choose_exit_code, describe_trend, to_data
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign

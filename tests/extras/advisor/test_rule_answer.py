@@ -13,11 +13,12 @@ from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_ne
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.extras.advisor.service import build_offline_advisor
 from console.faults.fault_catalogue import FAULTS
+from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.ticket import Ticket
-from console.model.view import Level, View
+from console.model.view import View
 from console.session.text_search import TextSearch
 from console.settings import Settings
 from console.storage.database import open_database

@@ -11,8 +11,8 @@ from console.boundary import caps
 from console.boundary.secret_reference import resolve_secret
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.web_api import ApiError, call_api
+from console.model.own_process import describe_operator
 from console.model.text import clean_line, redact_known_secrets
-from console.session.factory import describe_operator
 from console.session.tickets import draft_postmortem
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database

@@ -1,0 +1,34 @@
+"""Counts the changes of a session, and lets others wait for one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+
+class ChangeCounter:
+    """`version` rises with every change, `news` only with events."""
+
+    def __init__(self) -> None:
+        self.version = self.news = 0
+        self._changed = asyncio.Event()
+
+    def note_change(self, *, news: bool = True) -> None:
+        """Count a change and wake everyone who waits for one."""
+        self.version += 1
+        self.news += news
+        self._changed.set()
+
+    def wake_waiting(self) -> None:
+        """Let `wait_until` check its condition again, although nothing has changed here."""
+        self._changed.set()
+
+    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
+        """Wait until a condition is true; return False if it is still false after `seconds` of real time."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not condition():
+                    self._changed.clear()
+                    await self._changed.wait()
+        return condition()

@@ -1,0 +1,91 @@
+"""The short way of `inject`: it observes the cluster as a session does, but detects, explains and records nothing.
+
+The guard judges the folded cluster alone, so it is as strict here as in a session.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable
+
+from console.cluster.fold import fold
+from console.faults.actor import Actor
+from console.faults.lab import Lab
+from console.model.cluster import Cluster
+from console.model.correlation import correlate_call
+from console.model.fault import Injection, InjectionRequest, Preview, Refusal
+from console.model.observation import Observation
+from console.model.platform import PlatformError
+from console.observe.clock import Clock
+from console.observe.plan import Plan, Sources
+from console.observe.supervised_source import clean_observation
+
+from .change_counter import ChangeCounter
+from .lab_opening import find_wanted_lab, open_actor
+from .options import Options
+
+LOG = logging.getLogger(__name__)
+
+
+class Glance:
+    """A look at one lab that lasts for one request. Its faults are left to the watchdog."""
+
+    has_instances = True
+
+    def __init__(self, actor: Actor, clock: Clock, poll_s: float) -> None:
+        self.actor = actor
+        self.cluster = Cluster()
+        self._clock = clock
+        self._changes = ChangeCounter()
+        plan = Plan(instances=actor.lab, poll_s=poll_s, tls=actor.lab.pd.tls)
+        self.sources = Sources(plan, clock, self._feed, lambda: self.cluster.leader)
+
+    def _feed(self, obs: Observation) -> None:
+        self.cluster = fold(self.cluster, clean_observation(obs, max(obs.t, self.cluster.t)))
+        self._changes.note_change()
+
+    async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
+        """Wait until a condition is true; return False if it is still false after `seconds`."""
+        return await self._changes.wait_until(condition, seconds)
+
+    def is_probed(self, component: str) -> bool:
+        """Return whether a store's own port is probed within seconds."""
+        return self.sources.is_probed(component)
+
+    async def preview(self, request: InjectionRequest) -> Preview:
+        """Return what an injection would do; the cluster is not touched."""
+        try:
+            return await self.actor.preview(request, self.cluster, self._clock.now())
+        except PlatformError as error:
+            return Preview(request.kind, (), "", "", "", 0.0, "", Refusal("CANNOT_CHECK", str(error)))
+
+    @correlate_call
+    async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
+        """Check, journal, inject and verify a fault."""
+        done = await self.actor.inject(request, self.cluster, self._clock.now())
+        for injection in () if isinstance(done, Refusal) else done:
+            LOG.info("injected %s: %s on %s", injection.id, injection.kind, injection.component)
+        return done
+
+
+@contextlib.asynccontextmanager
+async def open_glance(options: Options) -> AsyncIterator[Glance]:
+    """Observe the lab that the options name, for one block. Raises OpenError."""
+    clock = Clock()
+    async with contextlib.AsyncExitStack() as stack:
+        lab = await find_wanted_lab(options)
+        stack.push_async_callback(_disconnect, lab)
+        actor = await open_actor(options, lab, clock)
+        stack.push_async_callback(actor.db.close)
+        stack.push_async_callback(lab.close)
+        glance = Glance(actor, clock, options.settings.observe.poll)
+        stack.push_async_callback(glance.sources.close)
+        glance.sources.start()
+        await actor.refresh()
+        yield glance
+
+
+async def _disconnect(lab: Lab) -> None:
+    with contextlib.suppress(OSError, PlatformError, TimeoutError):
+        await lab.disconnect()

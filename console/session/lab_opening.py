@@ -1,0 +1,96 @@
+"""Finds the lab that the options name, and opens the actor on it. It loads nothing that only a whole session needs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import uuid
+from typing import Any
+
+from console.faults.actor import Actor
+from console.faults.lab import Lab
+from console.faults.lab_control import Policy
+from console.faults.platform import Platform, WantedLab, find_platform
+from console.faults.scratch.record import find_standing_record
+from console.faults.watchdog import ensure_watchdog_running
+from console.model.exit_codes import ExitCode
+from console.model.fault import DETACHED_OWNER
+from console.model.own_process import describe_operator
+from console.model.platform import NoClusterError, OpenError, PlatformError, list_platform_names, load_traits
+from console.observe.clock import Clock
+from console.storage import Database, StorageError
+from console.storage.labs import close_ended_simulations, remember_lab
+from console.tikv.tls import TlsError
+
+from .options import Options
+
+
+class NothingNamedError(OpenError):
+    """No cluster was named and none was found, so a simulated one may take its place."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(f"{why}; use --sim for a simulated cluster")
+        self.why = why
+
+
+def choose_platform(address: str) -> Platform[Any]:
+    """Return the platform of an address. Raises OpenError."""
+    try:
+        return find_platform(address)
+    except PlatformError as error:
+        raise OpenError(str(error), ExitCode.USAGE) from error
+
+
+async def find_wanted_lab(options: Options) -> Lab:
+    """Return the lab that the options name. If they name none, a scratch lab that is up comes first.
+
+    Raises OpenError, or its subclass NothingNamedError.
+    """
+    address = options.wanted_address
+    project = options.project or ""
+    if not address and not project and (scratch := find_standing_record()) is not None:
+        address = scratch.address
+        project = scratch.name
+    wanted = WantedLab(address, project, options.cluster, options.sim is False, options.settings)
+    platform = choose_platform(address)
+    try:
+        lab: Lab = await platform.find_lab(wanted)
+    except OpenError as error:
+        if address or project:
+            raise
+        nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
+        why = "; ".join(filter(None, (*nearby, str(error))))
+        if isinstance(error, NoClusterError):
+            raise NothingNamedError(why) from error
+        raise OpenError(why, error.code) from error
+    except PlatformError as error:
+        raise OpenError(str(error)) from error
+    except TlsError as error:
+        raise OpenError(f"[tls]: {error}", ExitCode.USAGE) from error
+    return lab
+
+
+async def open_actor(options: Options, lab: Lab, clock: Clock) -> Actor:
+    """Return the actor of a lab, with its database open. Raises OpenError."""
+    try:
+        db = await Database.open_in(options.home, repair=not options.read_only)
+    except StorageError as error:
+        raise OpenError(
+            f"the journal cannot be opened, so nothing could be reverted after a crash: {error}", ExitCode.NOT_RUN
+        ) from error
+    with contextlib.suppress(StorageError):  # The guard reports that nothing can be written.
+        await close_ended_simulations(db)
+        await remember_lab(db, lab.id, lab.address, lab.project)
+    policy = Policy(
+        who=describe_operator(),
+        owner=DETACHED_OWNER if options.detached else f"console {uuid.uuid4().hex[:12]}",
+        limit=options.settings.safety.limit,
+        reverts_only_own=options.own,
+        read_only="started with --read-only" if options.read_only else "",
+        seed=options.seed,
+    )
+
+    async def ensure_watchdog() -> None:
+        await ensure_watchdog_running(db, db.path, lab.address, lab.project, lab.id)
+
+    return Actor(lab, db, policy, clock=clock.now, before_first=None if lab.is_embedded else ensure_watchdog)

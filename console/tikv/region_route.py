@@ -1,0 +1,72 @@
+"""The route to a region, as PD describes it: its range, its voters and its leader."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import quote
+
+from console.boundary.shapes import read_list, read_mapping
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+
+from .pd_client import PdClient
+from .region_answers import is_learner
+
+
+@dataclass(slots=True)
+class RegionRoute:
+    """A region as PD described it last."""
+
+    id: int
+    start: bytes
+    end: bytes
+    epoch: dict[str, int]
+    peers: dict[int, int]  # peer id by store id
+    leader: int  # the store that is asked next
+    read_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    is_doubted: bool = False
+    served_by: int | None = None  # the store that last answered as its leader
+    former: int | None = None  # the one before, until it says that it leads no more
+
+    def note_leader(self, store: int) -> None:
+        """Note that a store has answered as its leader."""
+        self.is_doubted = False
+        if store != self.served_by:
+            self.former = self.served_by
+            self.served_by = store
+
+    def holds(self, key: bytes) -> bool:
+        """Return whether the key is in its range."""
+        return self.start <= key and (not self.end or key < self.end)
+
+
+async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
+    """Return the region of a key as PD describes it now; None if it does not tell."""
+    try:
+        answer = await pd.ask_any("GET", f"/region/key/{quote(key, safe='')}")
+    except PlatformError:
+        return None
+    region = parse_region(answer.body) if answer.ok else None
+    return region if region is not None and region.holds(key) else None
+
+
+def parse_region(body: Any) -> RegionRoute | None:
+    """Return the route in PD's description of a region; None if it has none. Learners, as of TiFlash, are left out."""
+    row = read_mapping(body)
+    voters = (peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer))
+    listed = ((peer.get("store_id"), peer.get("id")) for peer in voters)
+    peers: dict[Any, Any] = {store: peer for store, peer in listed if _is_id(store) and _is_id(peer)}
+    epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
+    leader = parse_whole(read_mapping(row.get("leader")).get("store_id")) or 0
+    with contextlib.suppress(ValueError):
+        start, end = (bytes.fromhex(str(row.get(name) or "")) for name in ("start_key", "end_key"))
+        if peers and all(map(_is_id, (row.get("id"), *epoch.values()))):
+            return RegionRoute(row["id"], start, end, epoch, peers, leader if leader in peers else next(iter(peers)))
+    return None
+
+
+def _is_id(value: Any) -> bool:
+    return isinstance(value, int) and 0 <= value < 2**64

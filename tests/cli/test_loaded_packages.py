@@ -1,0 +1,40 @@
+"""Test that the short commands load only what they need: loading is most of their time."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.experiments.served import ROOT, serve_cluster
+
+RUN_AND_LIST = """
+import json, sys
+before = set(sys.modules)
+from console.cli.main import run
+code = run(sys.argv[1:])
+print(json.dumps([code, sorted(set(sys.modules) - before)]))
+"""
+OWN_BASE = {"boundary", "cli", "extras", "faults", "log", "model", "observe", "platforms", "session", "settings"}
+OWN_BY_COMMAND = {
+    "inject kill tikv1": {*OWN_BASE, "storage", "tikv", "cluster"},
+    "revert": {*OWN_BASE, "storage", "tikv", "consistency"},
+    "status": {*OWN_BASE, "storage", "tikv", "cluster", "consistency", "own_load", "detect", "diagnose", "experiments"},
+}
+HEAVY_LIBRARIES = {"textual", "rich", "httpx", "anthropic", "grpclib", "google", "yaml", "paramiko", "chaoslib"}
+
+
+@pytest.mark.thorough
+def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
+    with serve_cluster(tmp_path, speed=3) as served:
+        for words, allowed in OWN_BY_COMMAND.items():
+            command = [sys.executable, "-c", RUN_AND_LIST, *words.split()]
+            done = subprocess.run(command, cwd=ROOT, env=served.env, capture_output=True, text=True, check=True)
+            code, modules = json.loads(done.stdout.splitlines()[-1])
+            assert code in (0, 1), done.stderr
+            assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
+            assert not {name.split(".")[0] for name in modules} & HEAVY_LIBRARIES, words
+            assert ("console.session.live" in modules) == (words == "status")
