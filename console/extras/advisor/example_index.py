@@ -68,6 +68,10 @@ class FeatureCounts:
         ranked = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
         return [(label, scores[label] * factors[label] / factors[ranked[0]]) for label in ranked]
 
+    def has_feature(self, label: Label, feature: str) -> bool:
+        """Return whether any example of a label has a feature."""
+        return self._by_label[label][feature] > 0
+
     def _weigh_label(self, label: Label, features: Sequence[str], *, left_out: bool) -> float:
         counts = self._by_label[label]
         total = self._totals[label]
@@ -161,6 +165,17 @@ class ExampleIndex:
         words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
         strange = [w for w in words if self._correct_spelling(w) not in self._subject_words]
         return strange, len(strange) / max(1, len(words))
+
+    def find_unexplained_words(self, text: str, match: Match) -> list[str]:
+        """Return the words of a question that no example of this answer has, nor another word of the same meaning."""
+        label = Example(match.example, match.topic, match.details[0]).answer
+
+        def is_explained(word: str) -> bool:
+            features = [word, *(f"={group}" for group in self._groups.get(word, ()))]
+            return any(self._answer_counts.has_feature(label, feature) for feature in features)
+
+        words = [word for word in split_words(text) if len(word) > 1 and word not in IDLE_WORDS]
+        return [word for word in words if not is_explained(self._correct_spelling(word))]
 
     def _list_features(self, text: str) -> set[str]:
         """Return the words of a question, each two in a row, their groups, all pairs of groups, and each group with the

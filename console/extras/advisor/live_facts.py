@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-from console.faults.guard import MAX_DURATION_S
 from console.model.cluster import Probe, Store
 from console.model.cluster_level import Level, count_well, list_reasons
 from console.model.component import Role, natural_sort_key
@@ -27,7 +26,7 @@ from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 MOST_INCIDENTS = 3
 MAX_REASONS = 5
-NOTHING_INJECTED = f"Nothing is injected. A fault ends after {MAX_DURATION_S:g} s at most, and `ctrl+r` reverts it."
+NOTHING_INJECTED = "Nothing is injected. `ctrl+r` reverts every fault at any time."
 PERCENTILE_WORDS = r"\bp99\b|percentile"
 DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` says it."
 _REFUSAL_START = "refused "  # of a line of the timeline
@@ -313,7 +312,7 @@ def describe_data_safety(request: AdviceRequest) -> list[Fact]:
     if request.cluster_view is None:
         return []
     (regions,) = describe_regions(request)
-    limit = "A write is confirmed once a majority of its replicas has it. Only an experiment reads records back."
+    limit = "Whether data is lost is measured only by the consistency check, which `C` starts."
     return [Fact(f"Now: {regions.text} {limit}", regions.source)]
 
 

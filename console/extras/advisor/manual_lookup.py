@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from difflib import get_close_matches
 from functools import cache
 
 from . import manual_index
 from .manual_index import Section
+from .wording import parse_question
 
 KEYS_PAGE = "docs/keys.md"
 QUESTIONS_PAGE = "docs/questions.md"
@@ -40,6 +42,17 @@ def find_answer(heading_start: str) -> Section | None:
     """Return the manual's answer to the question that begins so, or None without a manual."""
     found = manual_index.list_sections(QUESTIONS_PAGE)
     return next((s for s in found if s.title.startswith(heading_start)), None)
+
+
+def find_asked_heading(words: Sequence[str]) -> str | None:
+    """Return the heading of the page of questions that a question repeats, if its answer has all further words."""
+    asked = set(normalize_words(" ".join(words)).split())
+    for section in manual_index.list_sections(QUESTIONS_PAGE):
+        for wording in section.title.split(", "):
+            telling = set(normalize_words(" ".join(parse_question(wording, None).words)).split())
+            if len(telling) > 1 and telling <= asked <= {*telling, *normalize_words(section.text).split()}:
+                return section.title
+    return None
 
 
 def find_definitions(text: str) -> list[Section]:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.model.text import clean_block, clean_line
 
-from .example_index import OUTSIDE_TOPIC
+from .example_index import OUTSIDE_TOPIC, split_words
 from .fact import AdviceRequest, Fact
 from .grounding import is_possible, remove_duplicates
 from .kept_facts import search_records
@@ -18,6 +19,7 @@ from .topic_choice import choose_topic, find_page, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic
 
 MAX_TEXT_LENGTH = 12_000
+UNDERSTOOD_NOTICE = "This answers the question"
 NO_CLUSTER = "No cluster is being looked at"
 NO_ANSWER = (
     "I don't know. You can ask how the cluster is, what to do, what happened since yesterday, how to cause an effect, "
@@ -52,7 +54,9 @@ async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> li
         return [Fact(f"{NO_CLUSTER}{why}.", "live state")]
     found = await gather_topic(chosen.topic, narrow_request(request, chosen.detail))
     if found and chosen.topic.reads_cluster:
-        return [*describe_unknown_components(request), *found]
+        found = [*describe_unknown_components(request), *found]
+    if found and not may_guess and split_words(chosen.understood_as) not in ([], split_words(request.question.text)):
+        found[0] = replace(found[0], text=f'{UNDERSTOOD_NOTICE} "{chosen.understood_as}":\n\n{found[0].text}')
     return found or find_page(request.question, is_outside=chosen.topic.name == OUTSIDE_TOPIC)
 
 

@@ -11,6 +11,7 @@ from console.model.view import View
 
 from . import manual_index, manual_lookup
 from .example_index import OUTSIDE_TOPIC, Match, load_index, split_words
+from .example_index import PAGE_TOPIC as QUOTED_TOPIC
 from .fact import AdviceRequest, Fact
 from .prompts import DOCUMENT_QUESTION, RESOLVE_PREFIX, list_commands
 from .tension_facts import load_tensions
@@ -24,8 +25,10 @@ CERTAIN_SCORE = 3.0  # from which on a question leaves the conversation of a tic
 LIKELY_FACTOR = 1.25  # of the score of a topic that the present state suggests
 MIN_COVERAGE = 0.55  # share of a question that a page must contain to be named; rare words count most
 FULL_COVERAGE = 0.8  # share from which on the page answers the question
+MAX_UNEXPLAINED = 0.6  # share of a question that may be foreign to the examples of its answer
 MIN_PAGE_WORDS = 3  # of a question; fewer stand on some page by chance
 RESEARCH_FOLDER = "docs/facts/"  # notes for developers, which answer no operator
+QUOTE_NOTICE = "The manual says"
 NEAREST_PAGE_NOTICE = "I don't know. The nearest in the manual:"
 # A request for a kind by its name alone, since not all kinds have examples.
 _INJECT_KIND = r"^\W*(?:how (?:do|can) (?:i|we) |how to )?(?:inject|simulate) (?:an? )?{}(?:\W*$| (?:on|into) )"
@@ -67,9 +70,10 @@ class Choice:
     """The topic of a question."""
 
     topic: Topic
-    # What of it the question asks for, a key in the files of examples; for `UNDECIDED_TOPIC` the nearest examples, one
-    # a line.
+    # What of it the question asks for, a key in the files of examples; for `UNDECIDED_TOPIC` the nearest examples, and
+    # for `PAGE_TOPIC` the words that the page must have, one a line.
     detail: str = ""
+    understood_as: str = ""  # the known question that is answered, if examples have chosen the topic
 
 
 def choose_topic(
@@ -90,24 +94,63 @@ def choose_topic(
         return Choice(QUESTION_TOPICS["term"])
     if any(question.has_match(_INJECT_KIND.format(kind.replace("-", "[ -]"))) for kind in question.faults):
         return Choice(QUESTION_TOPICS["faults"], NAMED_FAULT)
+    if not question.components and (heading := manual_lookup.find_asked_heading(question.words)):
+        topic = next((t for start, t in LIVE_PAGE_TOPICS.items() if heading.startswith(start)), None)
+        return Choice(topic or QUESTION_TOPICS[QUOTED_TOPIC], heading, heading)
+    return _choose_by_examples(question, view, ticket, may_guess=may_guess)
+
+
+def _choose_by_examples(question: Question, view: View | None, ticket: str, *, may_guess: bool) -> Choice | None:
     strange_words, strange_share = load_index().find_strange_words(question.text)
     if strange_words and len(question.words) >= MIN_PAGE_WORDS and find_page(question, strange_words):
-        return Choice(PAGE_TOPIC)
+        return Choice(PAGE_TOPIC, "\n".join(strange_words))
     is_how_to = question.has_match(_HOW_TO)
     matches = [m for m in _rank_matches(question.text, view) if not (is_how_to and m.topic in _REPORT_TOPICS)]
     best = matches[0] if matches and matches[0].score * (1 - strange_share) ** 2 >= MIN_SCORE else None
     if ticket and not question.components and (best is None or _stays_with_ticket(best)):
         return Choice(QUESTION_TOPICS["history"])
+    if (best is None or best.topic in ("faults", OUTSIDE_TOPIC)) and any("-" in kind for kind in question.faults):
+        return Choice(QUESTION_TOPICS["faults"], NAMED_FAULT)
     if best is None:
-        return None
+        return Choice(PAGE_TOPIC, "\n".join(strange_words)) if _is_answered_by_page(question, strange_words) else None
     if best.topic == OUTSIDE_TOPIC:
         return Choice(QUESTION_TOPICS[OUTSIDE_TOPIC])
     if best.topic == "repair" and is_how_to and question.faults and view is not None and not _has_incident(view):
         return Choice(QUESTION_TOPICS["faults"], NAMED_FAULT)  # nothing is to be repaired, so the kind is meant
-    if not may_guess and len(matches) > 1 and _is_undecided(question, best, matches[1]):
+    return _hold_against_manual(question, matches, may_guess=may_guess)
+
+
+def _hold_against_manual(question: Question, matches: Sequence[Match], *, may_guess: bool) -> Choice:
+    """Return the best match, unless the question has words that it does not explain, or the next is as good."""
+    best = matches[0]
+    unexplained = load_index().find_unexplained_words(question.text, best)
+    if unexplained and not question.components and _is_answered_by_page(question, unexplained):
+        return Choice(PAGE_TOPIC, "\n".join(unexplained))
+    # A quoted answer stands under its own question, so a wrong choice of it misleads nobody.
+    is_undecided = len(matches) > 1 and best.topic != QUOTED_TOPIC and _is_undecided(question, best, matches[1])
+    is_foreign = _measure_share(unexplained, question) > MAX_UNEXPLAINED
+    if is_foreign and not question.components and find_page(question, unexplained):
+        return Choice(PAGE_TOPIC, "\n".join(unexplained))
+    if not may_guess and (is_undecided or is_foreign):
         return Choice(UNDECIDED_TOPIC, "\n".join(m.example for m in matches[:2] if m.topic != OUTSIDE_TOPIC))
     detail = _choose_detail(best, question)
-    return Choice(LIVE_PAGE_TOPICS.get(detail, QUESTION_TOPICS[best.topic]), detail)
+    return Choice(LIVE_PAGE_TOPICS.get(detail, QUESTION_TOPICS[best.topic]), detail, _name_question(best, detail))
+
+
+def _name_question(match: Match, detail: str) -> str:
+    answer = manual_lookup.find_answer(detail) if match.topic == QUOTED_TOPIC else None
+    return match.example if answer is None else answer.title
+
+
+def _measure_share(words: Sequence[str], question: Question) -> float:
+    """Return the share of a question that these words of it make. Words that are rare in the manual count most."""
+    return manual_index.measure_coverage(manual_index.Section("", "", " ".join(words)), question.words)
+
+
+def _is_answered_by_page(question: Question, needed: Sequence[str]) -> bool:
+    """Return whether a part of the manual has the whole of a question that is long enough to rule chance out."""
+    found = find_page(question, needed) if len(question.words) > 1 else []
+    return bool(found) and not found[0].text.startswith(NEAREST_PAGE_NOTICE)
 
 
 def _is_undecided(question: Question, best: Match, second: Match) -> bool:
@@ -174,14 +217,12 @@ def find_page(question: Question, needed: Sequence[str] = (), *, is_outside: boo
         if share >= MIN_COVERAGE and all(manual_index.measure_coverage(s, [word]) for word in needed)
     ]
     if not near or (coverages[near[0]] >= FULL_COVERAGE and not is_outside):
-        return [Fact(s.text, s.where) for s in near[:1]]
+        return [Fact(f"{QUOTE_NOTICE} ({s.where}):\n\n{s.text}", s.where) for s in near[:1]]
     places = "; ".join(dict.fromkeys(s.where for s in near))
     return [Fact(f"{NEAREST_PAGE_NOTICE} {places}.\n\n{near[0].text}", near[0].where)]
 
 
-PAGE_TOPIC = Topic(
-    "page", lambda request: find_page(request.question, load_index().find_strange_words(request.question.text)[0])
-)
+PAGE_TOPIC = Topic("page", lambda request: find_page(request.question, request.detail.splitlines()))
 
 
 def _offer_questions(request: AdviceRequest) -> list[Fact]:

@@ -85,5 +85,7 @@ def _find_faults(words: list[str]) -> tuple[str, ...]:
         if (phrase := f" {kind.replace('-', ' ')} ") in flat:
             named.append(kind)
             flat = flat.replace(phrase, "  ")
+    # The words of a longer name may stand apart and in any order, as in "make the disk hang".
+    named += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
     named += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
     return tuple(dict.fromkeys(named))

@@ -39,3 +39,24 @@ def test_no_command_is_undecided():
     for line in ("/status", "/incidents", "/diagnose", "/invite", *(f"/docs {kind}" for kind in FAULTS)):
         chosen = choose_topic(parse_question(translate_question("", line)[1], None))
         assert chosen is None or chosen.topic is not UNDECIDED_TOPIC, line
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("how long does a fault last by default", "How long does a fault last?"),
+        ("what happens to a fault if my ssh connection drops", "What happens if the console crashes?"),
+        ("is any data lost", "Is my data safe, is any data lost?"),
+    ],
+)
+def test_a_quoted_answer_names_its_question(text: str, expected: str) -> None:
+    assert choose_topic(parse_question(text, None)).understood_as == expected
+
+
+def test_a_word_that_no_example_explains_is_looked_up_in_the_manual() -> None:
+    choice = choose_topic(parse_question("can I get JUnit output", None))
+    assert (choice.topic.name, choice.detail) == ("page", "junit")
+
+
+def test_the_words_of_a_kind_name_it_in_any_order() -> None:
+    assert parse_question("how do I cut the link between two stores", None).faults == ("cut-between",)

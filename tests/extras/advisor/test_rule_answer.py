@@ -188,7 +188,8 @@ def test_a_shell_looks_at_the_cluster_where_that_improves_the_answer() -> None:
 async def test_the_past_of_a_component_is_found_without_a_cluster(tmp_path) -> None:
     async with open_database(tmp_path) as db:
         advisor = build_offline_advisor(db, Settings(), "")
-        assert (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text == "There is no ticket about tikv1."
+        text = (await wait_for_answer(advisor.ask("has tikv1 failed before"))).text
+        assert text == 'This answers the question "has tikv1 crashed before":\n\nThere is no ticket about tikv1.'
 
 
 async def test_a_key_that_injects_nothing_is_not_blamed_on_the_kill_switch() -> None:
