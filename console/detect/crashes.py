@@ -17,7 +17,7 @@ from console.tikv.names import find_role
 from .symptoms import MOMENT_S, ORDERLY_ENDS
 
 _ENDING_FAULTS = (
-    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART),
+    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART, FaultWord.LONG_ABSENCE),
     *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
 )
 _RUINING_FAULTS = (FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE)  # a fresh lab reverts them

@@ -163,6 +163,8 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.REGIONS_MERGED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
     Symptom.UNPLACED: _fact(
         Witness.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
+    Symptom.SNAPSHOTS_NEEDED: _fact(
+        Witness.METRICS, _NO_KIND, "{it} got whole copies (snapshots) of {value} of its regions"),
     Symptom.VIOLATION: _fact(Witness.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(

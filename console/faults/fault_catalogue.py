@@ -70,6 +70,18 @@ _ALL_FAULTS = (
         failure_type="crash",
     ),
     Fault(
+        kind=FaultWord.LONG_ABSENCE,
+        family="process",
+        title="Long absence",
+        signature="as a kill; on its return it gets a snapshot of every region that was written to meanwhile",
+        help="A store dies, and misses more than the Raft logs keep. The others keep short logs meanwhile, so that "
+        "seconds of writes have the effect of hours. The revert restores their limit, starts the store, and counts the "
+        "snapshots.",
+        targets=(Role.STORE,),
+        params=(Param("log_limit", 20, 11, 100_000, "entries", "a leader's Raft log keeps so many"),),
+        default_duration_s=60,
+    ),
+    Fault(
         kind=FaultWord.PARTITION,
         family="network",
         title="Partition (from all)",
@@ -94,6 +106,7 @@ _ALL_FAULTS = (
         signature="status port fine and heartbeats fresh, while its leaders step down after 10-20 s",
         help="Raft messages to and from it are lost; PD and clients still reach it.",
         targets=_STORE_OR_PD,
+        params=(Param("log_limit", 0, 0, 100_000, "entries", "as of long-absence; 0: as configured"),),
         failure_type="error",
     ),
     Fault(

@@ -25,6 +25,7 @@ from .fault_catalogue import FAULTS
 from .guard import Situation
 from .kind import FaultKind, Order, SettingsUndo, Undo
 from .lab_control import LabControl
+from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
@@ -67,7 +68,9 @@ class InjectionPlanner:
                 undos = [await kind.plan(self._lab.at_host(t.host), t, order) | settings for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal("NOT_HERE", str(error))
-        revert_steps = [step for undo in undos for step in (kind.describe_revert(undo), *describe_down_time(undo))]
+        revert_steps = []
+        for undo in undos:
+            revert_steps += [kind.describe_revert(undo), *describe_down_time(undo), *describe_log_limit(undo)]
         if slows_store:
             revert_steps.append(WARNING)
         far_side = ", ".join(c.service for c in situation.far_side)
@@ -142,7 +145,10 @@ class InjectionPlanner:
             return Refusal("NOT_HERE", str(error))
 
     async def _plan_settings(self, situation: Situation) -> SettingsUndo:
-        return await plan_down_time(self._lab, situation.targets, situation.params.get(DOWN_TIME, 0), situation.live)
+        targets = situation.targets
+        of_repair = await plan_down_time(self._lab, targets, situation.params.get(DOWN_TIME, 0), situation.live)
+        of_logs = await plan_log_limit(self._lab, targets, situation.params.get(LOG_LIMIT, 0), situation.live)
+        return of_repair | of_logs
 
     def _refuse_unknown_kind(self, kind: str) -> Refusal:
         if kind in FAULTS:

@@ -39,10 +39,26 @@ class DownTimePlan(TypedDict):
     stores: dict[str, dict[str, str]]  # the former values, by store and setting
 
 
+class SnapshotCount(TypedDict):
+    """A store's own count of snapshots."""
+
+    count: int
+    started_at: str  # of the process that has counted
+
+
+class LogLimitPlan(TypedDict):
+    """The limit that makes the Raft logs short while a store is away."""
+
+    entries: int  # the low limit
+    stores: dict[str, int]  # the former limits, by store
+    snapshots: dict[str, SnapshotCount]  # before the fault: those applied by an absent store, and sent by another
+
+
 class SettingsUndo(TypedDict, total=False):
     """The cluster's settings that a revert restores, whatever the kind of the fault."""
 
     down_time: DownTimePlan
+    log_limit: LogLimitPlan
     slow_store_scheduler: dict[str, int]
 
 

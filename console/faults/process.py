@@ -378,6 +378,7 @@ class _Recovery:
 
 _CLASS_BY_WORD: Mapping[FaultWord, type[ProcessKind]] = {
     FaultWord.KILL: Kill,
+    FaultWord.LONG_ABSENCE: Kill,
     FaultWord.STOP: Stop,
     FaultWord.PAUSE: Pause,
     FaultWord.RESTART: Restart,

@@ -20,6 +20,7 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 from .kind import Check, FaultKind, NotConfirmedError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
+from .log_limit import LOG_LIMIT, SNAPSHOT_WAIT_S, describe_snapshots, restore_log_limit, verify_log_limit
 from .own_load import find_kind
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
@@ -51,6 +52,7 @@ class RevertPace:
     verify_s: float = VERIFY_TIMEOUT_S  # for the target to recover
     stable_s: float = STABLE_S  # for which it has to stay well
     poll_s: float = 0.25  # between two readings
+    snapshot_s: float = SNAPSHOT_WAIT_S  # for the snapshots of a store that was long away
 
 
 async def revert_many(
@@ -264,7 +266,9 @@ async def _undo_and_verify(
     recorder.remains = await describe_eviction(lab, undo)
     if wrong:
         return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(wrong), verified)
-    return await recorder.record(InjectionEvent.RECOVERED, "reverted and verified", verified)
+    snapshots = "" if was_undone else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
+    detail = "; ".join(filter(None, ("reverted and verified", snapshots)))
+    return await recorder.record(InjectionEvent.RECOVERED, detail, verified)
 
 
 async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
@@ -278,7 +282,7 @@ async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool
     instance = str(injection.undo.get("container", ""))
     if kind is None or not instance:
         return False
-    is_stored_elsewhere = kind.outlives_instance or DOWN_TIME in injection.undo
+    is_stored_elsewhere = kind.outlives_instance or DOWN_TIME in injection.undo or LOG_LIMIT in injection.undo
     if is_stored_elsewhere and not with_data:
         return False
     try:
@@ -314,6 +318,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
                     await kind.revert(lab, undo)
                 finally:  # also if the target is gone
                     await restore_down_time(lab, undo)
+                    await restore_log_limit(lab, undo)
             return None
         except PlatformError as error:
             last_error = error
@@ -336,6 +341,7 @@ async def _verify_until_stable(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, 
     while True:
         checks = await _read_checks(kind.verify(lab, undo), pace)
         checks = checks + await _read_checks(verify_down_time(lab, undo), pace)
+        checks = checks + await _read_checks(verify_log_limit(lab, undo), pace)
         now = read_loop_time()
         if all(c.ok for c in checks):
             if well_since is None:

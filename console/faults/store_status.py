@@ -10,6 +10,7 @@ from console.boundary.shapes import read_mapping
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
+from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 
 from .lab import Lab
 from .pd.admin import ORDER_TIMEOUT_S
@@ -23,6 +24,15 @@ async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
 async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
     """Return the section `raftstore` of a store's configuration. Raises PlatformError."""
     return read_mapping((await read_config(lab, store)).get("raftstore"))
+
+
+async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
+    """Return the figures of a store's metrics, by the console's names. Raises PlatformError."""
+    url = _build_status_url(lab, store)
+    answer = await lab.pd.ask_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
+    if not answer.ok:
+        raise PlatformError(f"GET /metrics: {answer.failure}", away=not answer.status)
+    return reduce_metrics(answer.body)
 
 
 async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]]) -> None:

@@ -87,6 +87,7 @@ _AILMENT_BY_FAULT: Mapping[str, Ailment] = {
     FaultWord.DISK_SLOW: Ailment("slow disk"),
     FaultWord.DISK_HANG: Ailment("hung disk"),
     FaultWord.DISK_FULL: Ailment("disk full"),
+    FaultWord.LONG_ABSENCE: Ailment("far behind"),
     FaultWord.EVICTION: Ailment("drained"),
     FaultWord.STORE_LIMIT: Ailment("limited"),
     FaultWord.OVERLOAD: Ailment("overloaded"),

@@ -64,6 +64,7 @@ class Symptom(StrEnum):
     FEWER_CORES = "fewer-cores"
     DISK_FULL = "disk-full"
     DISK_HANGS = "disk-hangs"  # also of a PD member, by its progress in etcd's log
+    SNAPSHOTS_NEEDED = "snapshots-needed"  # after an absence
     PEERS_LOST = "peers-lost"
     PEERS_SLOW = "peers-slow"
     PD_LOST = "pd-lost"
@@ -157,6 +158,7 @@ class FaultWord(StrEnum):
     SHUFFLE_REGION = "shuffle-region"
     RANDOM_MERGE = "random-merge"
     DISK_HANG = "disk-hang"
+    LONG_ABSENCE = "long-absence"
     # These can be injected, but no diagnosis uses them: SAME_AS names the word that a correct diagnosis uses instead.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"
@@ -263,11 +265,13 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
 
 
 # A fault with a word of its own for which another word is also correct: a connection needs both directions, so a store
-# that does not receive from its peers cannot talk to them either. A store whose disk hangs ends itself.
+# that does not receive from its peers cannot talk to them either.
+# A store whose disk hangs ends itself, and a long absence is a kill until its store returns.
 ALSO_CORRECT: Mapping[str, FaultWord] = MappingProxyType(
     {
         FaultWord.ONE_WAY: FaultWord.ISOLATE_PEERS,
         FaultWord.DISK_HANG: FaultWord.CRASH,
+        FaultWord.LONG_ABSENCE: FaultWord.KILL,
     }
 )
 

@@ -116,6 +116,7 @@ class PdClient:
         headers: Mapping[str, str] | None = None,
         deadline_s: float | None = None,
         count_only: bool = False,
+        as_text: bool = False,
     ) -> PdAnswer:
         """Send one request to one member.
 
@@ -124,6 +125,7 @@ class PdClient:
             path: The whole path.
             body: Sent as JSON unless None.
             count_only: Read only the `count` at the beginning of a long list, not a million regions.
+            as_text: A good answer is a page of text, and no JSON.
         """
         began = time.perf_counter()
         deadline = deadline_s or self.deadline_s
@@ -134,7 +136,10 @@ class PdClient:
                 status, content = await self.tls.connect_by_name(
                     url, lambda name: self._send_request(method, url + path, body, headers, deadline, name, count_only)
                 )
-            answer = decode_answer(member, status, content)
+            if as_text and status == 200:
+                answer = PdAnswer(member, status, content.decode(errors="replace"))
+            else:
+                answer = decode_answer(member, status, content)
         except TimeoutError:
             answer = PdAnswer(member, error="ReadTimeout", message=f"no complete answer within {2 * deadline:g} s")
         except caps.ExcessError as error:

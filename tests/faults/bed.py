@@ -47,7 +47,7 @@ class Bed:
     docker_host = ""
     project = ""
     fixed_address = "172.31.77.9"  # on the second network
-    pace = RevertPace(undo_s=10, verify_s=15, stable_s=0.4, poll_s=0.05)
+    pace = RevertPace(undo_s=10, verify_s=15, stable_s=0.4, poll_s=0.05, snapshot_s=0.1)
     params: Mapping[str, dict[str, float]] = {  # parameters of a kind, where a test needs others than the defaults
         "crash-loop": {"times": 2, "every": 1},
         "flapping": {"on": 1, "off": 1},

@@ -212,6 +212,7 @@ async def _has_second_client(s: InjectedFault) -> bool:
 
 EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     "kill": _is_killed,
+    "long-absence": _is_killed,
     "stop": _is_stopped,
     "pause": _is_paused,
     "client-paused": _is_paused,

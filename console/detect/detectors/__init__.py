@@ -15,6 +15,7 @@ from .pd_stores import PdPeersDetector, PdStoreDetector
 from .ports import PatchyDetector, PortDetector
 from .round_trips import RoundTripDetector
 from .slow_score import SlowScoreDetector
+from .snapshots import SnapshotDetector
 from .store_links import StoreLinksDetector
 
 DETECTORS: tuple[type[Detector], ...] = (
@@ -23,7 +24,7 @@ DETECTORS: tuple[type[Detector], ...] = (
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector, HungDiskDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
     *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
-    *(OwnReadsDetector, SlowHoldDetector, ViolationDetector),
+    *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.
 PROMPT_DETECTORS = (

@@ -35,6 +35,7 @@ _PROCESS_MECHANISMS = {
     FaultWord.PAUSE: "docker pause (freezer)",
     FaultWord.RESTART: "docker restart (SIGTERM, then SIGKILL after the grace)",
     FaultWord.CRASH_LOOP: "docker kill and docker start in turn",
+    FaultWord.LONG_ABSENCE: "a low raft-log-gc-count-limit on the other stores, then docker kill",
     FaultWord.CLIENT_PAUSED: "docker pause on the load generator",
     FaultWord.QUORUM_LOSS: "docker pause on a majority of the PD members at once",
     FaultWord.ROLLING_RESTART: (

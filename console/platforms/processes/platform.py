@@ -101,6 +101,9 @@ _SIGNAL_KINDS = (
         "SIGKILL and a start in turn",
         signs=FAULTS[FaultWord.CRASH_LOOP].signature.replace(" with code 137", ""),
     ),
+    _build_signal_kind(
+        FaultWord.LONG_ABSENCE, process.Kill, "a low raft-log-gc-count-limit on the other stores, then SIGKILL"
+    ),
     _build_signal_kind(FaultWord.QUORUM_LOSS, process.Pause, "SIGSTOP to a majority of the PD members at once"),
     _build_signal_kind(
         FaultWord.ROLLING_RESTART,

@@ -18,6 +18,7 @@ from console.sim.physics.network.netns import Rule
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.ruin import damage_raft_log, fill_snapshot_folder
+from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 
 from .staged_changes import (
@@ -48,6 +49,7 @@ from .staged_changes import (
 )
 
 HELPER_HOLD_S = "600"
+SHORT_LOG_ENTRIES = 20
 
 
 def choose_targets(world: World, word: str, chance: Random) -> list[SimContainer]:
@@ -90,6 +92,18 @@ def kill(world: World, targets: Sequence[SimContainer], _severity: float) -> Und
     for target in targets:
         world.calls.kill(target)
     return combine_undos([build_start(world, t) for t in targets])
+
+
+def kill_with_short_logs(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
+    """`docker kill`, while the stores keep few entries of their Raft logs."""
+    for node in world.stores.values():
+        node.config[LIMIT_SETTING] = SHORT_LOG_ENTRIES
+
+    def restore_limits() -> None:
+        for node in world.stores.values():
+            node.config.pop(LIMIT_SETTING, None)
+
+    return combine_undos([restore_limits, kill(world, targets, severity)])
 
 
 def crash(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
@@ -252,6 +266,7 @@ def do_nothing(_world: World, _targets: Sequence[SimContainer], _severity: float
 ACT_BY_NAME: dict[str, Act] = {
     FaultWord.KILL: kill,
     "crash": crash,
+    FaultWord.LONG_ABSENCE: kill_with_short_logs,
     FaultWord.STOP: stop,
     FaultWord.PAUSE: pause,
     FaultWord.RESTART: restart,

@@ -29,6 +29,7 @@ from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.raw_data import RawData
 from console.sim.physics.store.region import Region
 from console.sim.physics.store.service import ServiceModel
+from console.sim.physics.store.snapshots import Snapshots
 from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
 
@@ -87,6 +88,7 @@ class World:
             self.pd.stores.update_absences,
             self.raft.refresh,
             self.workload.refresh,
+            Snapshots(self.kernel, self.raft).refresh,
             self._schedule_oom_kills,
             lambda: self.inspections.refresh(self.raft, self.now),
         ]

@@ -22,7 +22,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from .wire import Answer, Held, background, flags, hosts, serve, until_told
@@ -38,6 +38,7 @@ STORE_ID = (
 RECORDS_FOLDER = Path(TIKV_FLAGS.get("--data-dir", "/data")) / "records"
 BEAT_S, COPY_S = float(os.environ.get("BEAT_S", "1")), 1.0
 STORE_LABELS = dict(w.partition("=")[::2] for w in TIKV_FLAGS.get("--labels", "").split(",") if w)
+RAFT_SETTINGS: dict[str, object] = {"raft-log-gc-count-limit": 196_608}
 START_TIME = int(time.time())
 BRIEF_S, STUBBORN = 0.6, "STANDIN_STUBBORN" in os.environ
 LOCK, ANSWER_COUNT = threading.Lock(), [0]
@@ -124,7 +125,15 @@ class _Server(socketserver.ThreadingTCPServer):
         """Ignore clients that hang up."""
 
 
-def _answer_status(path: str) -> Answer:
+def _answer_config(method: str, changes: Any) -> Answer:
+    if method == "POST":
+        RAFT_SETTINGS.update({name.removeprefix("raftstore."): value for name, value in changes.items()})
+    return 200, {"raftstore": RAFT_SETTINGS}
+
+
+def _answer_status(method: str, path: str, body: Any) -> Answer:
+    if path.startswith("/config"):
+        return _answer_config(method, body)
     if path == "/metrics":
         counted = f'tikv_grpc_msg_duration_seconds_count{{type="raw_get"}} {ANSWER_COUNT[0]}'
         return 200, f"process_start_time_seconds {START_TIME}\n{counted}\n"
@@ -158,5 +167,5 @@ if __name__ == "__main__":
     for name in hosts(TIKV_FLAGS["--pd-endpoints"]):
         background(partial(_send_beat, Held(name, 1.0)), BEAT_S)
     threading.Thread(target=_Server(("0.0.0.0", int(STORE_PORT)), _Lines).serve_forever, daemon=True).start()
-    serve(20180, lambda _method, path, _headers, _body: _answer_status(path))
+    serve(20180, lambda method, path, _headers, body: _answer_status(method, path, body))
     until_told(STUBBORN)

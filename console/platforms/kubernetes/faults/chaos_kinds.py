@@ -341,6 +341,11 @@ class PodDnsFailure(ChaosFault):
 
 CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodFailure(),
+    PodFailure(
+        FAULTS[FaultWord.LONG_ABSENCE].done_by(
+            "a low raft-log-gc-count-limit on the other stores, then Chaos Mesh pod-failure"
+        )
+    ),
     ContainerKill(),
     PodCut(
         FAULTS[FaultWord.PARTITION].done_by(

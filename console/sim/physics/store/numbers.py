@@ -64,6 +64,8 @@ class StoreCounters:
         self.wait = DurationHistogram(LOG_BOUNDS)
         self.prevotes = 0
         self.votes = 0
+        self.snapshots_sent = 0
+        self.snapshots_applied = 0
         self.unreachable: dict[int, int] = {}
         self.disk_full_errors = 0.0
         self.gauges: dict[str, float] = {}
@@ -74,6 +76,7 @@ class StoreCounters:
         for histogram in (self.get, self.put, self.append, self.commit, self.apply, self.wait):
             histogram.clear()
         self.prevotes = self.votes = 0
+        self.snapshots_sent = self.snapshots_applied = 0
         self.unreachable.clear()
         self.disk_full_errors = 0.0
         self.gauges = {}

@@ -145,6 +145,18 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
         "Total number of reporting failure messages",
         [({"type": "unreachable", "store_id": str(s)}, n) for s, n in sorted(numbers.unreachable.items())],
     )
+    page.add_family(
+        "tikv_raftstore_snapshot_total",
+        "counter",
+        "Total number of raftstore snapshot processed.",
+        [({"status": "success", "type": "apply"}, numbers.snapshots_applied)],
+    )
+    page.add_family(
+        "tikv_server_snapshot_task_total",
+        "counter",
+        "Total number of snapshot task",
+        [({"type": "send"}, numbers.snapshots_sent)],
+    )
     name = "tikv_raftstore_disk_probe_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
     tests = node.count_disk_tests()

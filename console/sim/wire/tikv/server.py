@@ -10,6 +10,7 @@ from aiohttp import web
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STATUS_PORT
 from console.sim.physics.store.region import Region
+from console.sim.physics.store.snapshots import DEFAULT_LIMIT, LIMIT_SETTING
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
@@ -98,6 +99,8 @@ class StatusPort:
             return answer_text(500, "failed to decode, error: expected value at line 1 column 1")
         if not isinstance(changes, dict):
             return answer_text(500, "failed to decode, error: invalid type, expected a map")
+        if not str(changes.get(LIMIT_SETTING, 0)).isdecimal():
+            return answer_text(500, "failed to update, error: invalid digit found in string")
         self.node.config.update({str(k): v for k, v in changes.items()})
         return WireAnswer(200, b"", "text/plain; charset=utf-8")
 
@@ -123,6 +126,7 @@ class StatusPort:
                 "pd-store-heartbeat-tick-interval": "10s",
                 "max-peer-down-duration": "10m",
                 "peer-stale-state-check-interval": "5m",
+                "raft-log-gc-count-limit": DEFAULT_LIMIT,
                 "disk-hang-timeout": "1m",
                 "hibernate-regions": True,
                 "capacity": f"{self.node.disk.capacity >> 30}GiB",

@@ -1,0 +1,61 @@
+"""Detector of a store that was away for so long that it catches up by snapshots (docs/facts/tikv.md 2.2)."""
+
+from __future__ import annotations
+
+import math
+
+from console.detect.ledger import Detector, Ledger, Samples
+from console.model.cluster import Cluster, StoreMetrics
+from console.model.vocabulary import FaultWord, Symptom
+
+from .metrics import FRESH_SCRAPE_S, find_middle
+
+RETURN_S = 30.0  # after its return; later snapshots are those of PD's balancing
+_ABSENCE_SYMPTOMS = (
+    *(Symptom.EXITED, Symptom.PAUSED, Symptom.NO_NETWORK),
+    *(Symptom.PEERS_LOST, Symptom.DISK_HANGS, Symptom.REFUSED),
+)
+
+
+class SnapshotDetector(Detector):
+    """Detector over the snapshots that a store applies soon after an absence."""
+
+    raises = (Symptom.SNAPSHOTS_NEEDED,)
+    reads = _ABSENCE_SYMPTOMS
+
+    def __init__(self) -> None:
+        self._samples = Samples()
+        self._away_at: dict[str | None, float] = {}  # by component: when it was last absent
+        self._last: dict[str, StoreMetrics] = {}  # by store: its scrape before
+        self._applied: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
+
+    def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
+        """Judge every store with a new scrape."""
+        self._away_at.update((name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS)
+        for name, metrics in self._samples.take_scrapes(cluster):
+            gain = _count_gain(self._last.get(name), metrics)
+            self._last[name] = metrics
+            is_back = cluster.t - self._away_at.get(name, -math.inf) <= RETURN_S
+            if gain > 0 and (is_back or name in self._applied):
+                self._applied[name] = self._applied.get(name, 0.0) + gain
+                onset = max(find_middle(metrics), self._away_at[name])
+                count = self._applied[name]
+                ledger.report(Symptom.SNAPSHOTS_NEEDED, name, onset, value=count, fault=FaultWord.LONG_ABSENCE)
+            else:
+                self._end_finding(name, ledger, metrics.at - metrics.seconds)
+        for name in [name for name in self._applied if cluster.t - self._last[name].at > FRESH_SCRAPE_S]:
+            self._end_finding(name, ledger, cluster.t)
+
+    def _end_finding(self, name: str, ledger: Ledger, t: float) -> None:
+        self._applied.pop(name, None)
+        ledger.clear(Symptom.SNAPSHOTS_NEEDED, name, t)
+
+
+def _count_gain(before: StoreMetrics | None, now: StoreMetrics) -> float:
+    """Return the snapshots that a store has applied between two scrapes. A new process counts from zero."""
+    if before is None:
+        return 0.0
+    applied = now.values.get("snapshots_applied", 0.0)
+    if before.values.get("process_start_time_seconds") != now.values.get("process_start_time_seconds"):
+        return applied
+    return applied - before.values.get("snapshots_applied", 0.0)

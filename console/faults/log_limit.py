@@ -1,0 +1,127 @@
+"""A short Raft log while a store is away, so that it has to catch up by snapshots: the parameter `log_limit`.
+
+A leader drops the older half of its log once that has `raft-log-gc-count-limit` entries, even if a follower lacks them.
+By default that takes 196,608 writes to one region (docs/facts/tikv.md 2.2).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from console.model.component import Role
+from console.model.fault import Injection
+from console.model.finite_number import parse_whole
+from console.model.platform import PlatformError
+from console.model.text import pluralize
+from console.observe.instance_facts import InstanceFacts
+
+from .kind import Check, LogLimitPlan, SettingsUndo, SnapshotCount
+from .lab import Lab, read_loop_time
+from .store_status import list_running, read_counters, read_raft_settings, write_raft_settings
+
+LOG_LIMIT: Final = "log_limit"  # the parameter, and the key of the former values in the plan of the revert
+STORE_SETTING = "raft-log-gc-count-limit"
+MIN_ENTRIES = 11  # TiKV refuses a limit that is not above its merge-max-log-gap
+SNAPSHOT_WAIT_S = 20.0  # a leader notices a returned follower within seconds, and then makes and sends the snapshot
+SNAPSHOT_POLL_S = 2.0  # a page of metrics costs its store some time
+
+
+async def plan_log_limit(
+    lab: Lab, targets: Sequence[InstanceFacts], entries: float, live: Sequence[Injection]
+) -> SettingsUndo:
+    """Return the present limits and counts for the plan of the revert; nothing for 0 entries. Raises PlatformError."""
+    if not entries:
+        return {}
+    if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
+        raise PlatformError(f"{LOG_LIMIT} is for a store, and is 0 or at least {MIN_ENTRIES} entries")
+    if other := next((i for i in live if LOG_LIMIT in i.undo), None):
+        raise PlatformError(f"injection {other.id} has shortened the Raft logs already")
+    absent = {target.service for target in targets}
+    stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]
+    limits = {store.service: await _read_limit(lab, store) for store in stores if store.service not in absent}
+    counts = {store.service: await _read_count(lab, store, store.service in absent) for store in stores}
+    return {LOG_LIMIT: {"entries": int(entries), "stores": limits, "snapshots": counts}}
+
+
+def describe_log_limit(undo: SettingsUndo) -> list[str]:
+    """Return what the revert does about the limit, for the preview."""
+    if LOG_LIMIT not in undo:
+        return []
+    return [f"the other stores' {STORE_SETTING} is as before, and the result says whether a snapshot was sent"]
+
+
+async def shorten_logs(lab: Lab, undo: SettingsUndo) -> None:
+    """Set the low limit, if the plan has one. Raises PlatformError."""
+    if plan := undo.get(LOG_LIMIT):
+        await _write_limits(lab, dict.fromkeys(plan["stores"], plan["entries"]))
+
+
+async def restore_log_limit(lab: Lab, undo: SettingsUndo) -> None:
+    """Set the former limits, if the plan has any. Raises PlatformError."""
+    if plan := undo.get(LOG_LIMIT):
+        await _write_limits(lab, plan["stores"])
+
+
+async def verify_log_limit(lab: Lab, undo: SettingsUndo) -> list[Check]:
+    """Read back that the former limits hold. Raises PlatformError."""
+    if not (plan := undo.get(LOG_LIMIT)):
+        return []
+    stores = await list_running(lab, plan["stores"])
+    wrong = [store.service for store in stores if await _read_limit(lab, store) != plan["stores"][store.service]]
+    return [Check(not wrong, f"{', '.join(wrong) or 'no store'} has a shortened {STORE_SETTING}", final=False)]
+
+
+async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s: float) -> str:
+    """Return whether a store that is back has got snapshots, by TiKV's own counters; empty without such a plan."""
+    if not (plan := undo.get(LOG_LIMIT)):
+        return ""
+    deadline = read_loop_time() + wait_s
+    before: dict[str, int] = {}
+    while True:
+        try:
+            gains = await _count_new_snapshots(lab, plan, service)
+        except PlatformError as error:
+            return f"it is not known whether a snapshot was sent: {error}"
+        has_settled = gains.get(service) and gains == before
+        if has_settled or read_loop_time() >= deadline:
+            break
+        before = gains
+        await asyncio.sleep(min(SNAPSHOT_POLL_S, wait_s))
+    applied = gains.pop(service, 0)
+    sent = pluralize(sum(gains.values()), "snapshot")
+    if applied or any(gains.values()):
+        return f"by their own counters the other stores have sent {sent} so far, and {service} has applied {applied}"
+    return (
+        f"no snapshot was sent within {wait_s:.0f} s of the return of {service}: "
+        f"that takes well over {plan['entries']} writes to one region while it is away"
+    )
+
+
+async def _count_new_snapshots(lab: Lab, plan: LogLimitPlan, service: str) -> dict[str, int]:
+    """Return the snapshots since the plan: those that the absent store has applied, and those that each other sent."""
+    gains = {}
+    for store in await list_running(lab, (service, *plan["stores"])):
+        now = await _read_count(lab, store, store.service == service)
+        before = plan["snapshots"][store.service]
+        is_same_process = now["started_at"] == before["started_at"]
+        gains[store.service] = now["count"] - (before["count"] if is_same_process else 0)
+    return gains
+
+
+async def _read_count(lab: Lab, store: InstanceFacts, is_absent: bool) -> SnapshotCount:
+    counters = await read_counters(lab, store)
+    count = counters.get("snapshots_applied" if is_absent else "snapshots_sent", 0.0)
+    return {"count": int(count), "started_at": store.started_at}
+
+
+async def _read_limit(lab: Lab, store: InstanceFacts) -> int:
+    limit = parse_whole((await read_raft_settings(lab, store)).get(STORE_SETTING))
+    if not limit:
+        raise PlatformError(f"{store.service} does not tell its {STORE_SETTING}, so that could not be restored")
+    return limit
+
+
+async def _write_limits(lab: Lab, by_store: Mapping[str, int]) -> None:
+    await write_raft_settings(lab, {store: {STORE_SETTING: str(limit)} for store, limit in by_store.items()})
