@@ -17,6 +17,7 @@ from console.model.component import Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
 from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.standing_trouble import LEAVING_STATES, is_leaving
 from console.tikv.address import AddressBook, find_component_at, name_by_address
 from console.tikv.pd_answers import find_superseded
 
@@ -156,7 +157,22 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         if ignores_older and store.pd is not None and _is_older_heartbeat(known, row):
             continue  # the whole row is out of date: state, space, leaders and scores come with the heartbeat
         stores[name] = replace(store, pd=_build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock))
-    return replace(cluster, stores=stores)
+    return replace(cluster, stores=_drop_departed(cluster, stores, rows))
+
+
+def _drop_departed(cluster: Cluster, stores: dict[str, Store], rows: Sequence[Mapping[str, Any]]) -> dict[str, Store]:
+    """Return the stores without those that have left: PD lists no tombstones.
+
+    One whose instance runs has to be on its way out. The short list of those that are leaving tells nothing.
+    """
+    is_whole = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
+    listed = {row["id"] for row in rows}
+    unlisted = {name: s.pd for name, s in stores.items() if s.pd is not None and s.pd.id not in listed}
+    if not is_whole or not unlisted:
+        return stores
+    running = {name for name, instance in cluster.instances.items() if instance.state == "running"}
+    departed = {name for name, pd in unlisted.items() if is_leaving(pd) or name not in running}
+    return {name: store for name, store in stores.items() if name not in departed}
 
 
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:

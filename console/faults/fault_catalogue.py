@@ -411,6 +411,18 @@ _ALL_FAULTS = (
         takes_away=False,
     ),
     Fault(
+        kind=FaultWord.SCALE_OUT,
+        family="control plane",
+        title="Scale out and in",
+        signature="PD lists one store more and copies replicas to it; on revert it is Offline until it is empty",
+        help="A new store like the target joins, and leaves again on revert. PD gives it replicas, and no leaders. "
+        "It runs until PD has moved every replica away; then its data and its tombstone are removed.",
+        targets=(Role.STORE,),
+        failure_type="resource",
+        takes_away=False,
+        default_duration_s=60,
+    ),
+    Fault(
         kind=FaultWord.OVERLOAD,
         family="workload",
         title="Overload",

@@ -99,6 +99,13 @@ class NotConfirmedError(PlatformError):
         super().__init__(f"asked, not confirmed: {reason}")
 
 
+class RevertUnderWayError(PlatformError):
+    """The cluster is carrying out a revert, and needs more time; the message says how far it is."""
+
+    def __init__(self, progress: str) -> None:
+        super().__init__(progress, away=True)
+
+
 class TargetGoneError(Exception):
     """The target no longer exists, and the fault ended with it; the message says how."""
 

@@ -18,7 +18,7 @@ from console.storage import StorageError
 from console.storage.journal import Journal, OvertakenError
 from console.storage.leases import read_boot_clock, read_boot_id
 
-from .kind import Check, FaultKind, NotConfirmedError, TargetGoneError, Undo, read_undo
+from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import LOG_LIMIT, SNAPSHOT_WAIT_S, describe_snapshots, restore_log_limit, verify_log_limit
 from .own_load import find_kind
@@ -35,6 +35,7 @@ END_PERIOD_S = 3.0  # between two questions whether a fault is still in force
 END_TIMEOUT_S = 3.0  # for the answer to one
 NOT_BEGUN_REASON = "it had not been begun, so nothing was changed"
 REVERTED_ELSEWHERE = "another process has reverted it"
+UNDER_WAY = "under way"  # begins the result of a revert that the cluster is still carrying out
 Progress = Callable[[Revert], None]
 _OUTCOME_TABLE = {  # of the events that do not end a revert completely
     InjectionEvent.NOT_RECOVERED: Outcome.PARTIAL,
@@ -245,6 +246,9 @@ async def _undo_and_verify(
         # In a scratch lab, no revert starts a server while another one replaces them all.
         async with nullcontext() if kind.spec.destroys_data else lock_lab(lab.project, is_shared=True):
             error = await _try_undo(lab, kind, undo, replace(pace, undo_s=pace.undo_s + kind.extra_revert_s))
+        if isinstance(error, RevertUnderWayError):
+            reason = f"{UNDER_WAY}: {error}; an open console goes on with it, and else the watchdog"
+            return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, reason), outcome=Outcome.PARTIAL)
         if error is not None and error.away:
             end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
             reason = f"{error}; trying again until the engine answers; this fault {end}"
@@ -308,7 +312,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
     An engine that answers with an error gets a few attempts; one that does not answer is retried until the deadline.
     """
     last_error: PlatformError = PlatformError("no attempt was made")
-    deadline = read_loop_time() + pace.undo_s
+    began = read_loop_time()
+    deadline = began + pace.undo_s
     refusals = 0
     pause = pace.poll_s
     while refusals < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
@@ -322,10 +327,12 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             return None
         except PlatformError as error:
             last_error = error
+            if isinstance(error, RevertUnderWayError):  # It gets the time of a recovery too.
+                deadline = began + pace.undo_s + pace.verify_s
             if not error.away:
                 refusals += 1
         except TimeoutError:
-            if refusals:  # The engine's own reason says more than a timeout.
+            if refusals or isinstance(last_error, RevertUnderWayError):  # That reason says more than a timeout.
                 break
             engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
             last_error = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)

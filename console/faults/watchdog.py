@@ -130,7 +130,7 @@ class WatchdogState:
 
 def _is_overdue(injection: Injection) -> bool:
     if injection.owner == DETACHED_OWNER:
-        return is_expired(injection)
+        return is_expired(injection) or injection.note.startswith(revert_procedure.UNDER_WAY)
     if injection.state is InjectionState.REVERTING:  # Its console has begun, and may need all this time.
         return is_expired(injection, revert_procedure.UNDO_TIMEOUT_S + revert_procedure.VERIFY_TIMEOUT_S)
     return is_expired(injection, CONSOLE_GRACE_S)

@@ -8,6 +8,7 @@ from enum import Enum, Flag, auto
 
 from .cluster import Cluster
 from .component_health import ComponentHealth, Condition
+from .standing_trouble import is_joining
 from .vocabulary import FaultWord
 
 
@@ -63,6 +64,9 @@ CUT_OFF = Ailment("cut off", "entirely", Links.ALL, LinkState.CUT)
 IMPAIRED = Ailment("impaired")  # also for every fault without a row below
 UNSEEN = Ailment("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
 RECOVERING = Ailment("recovering", is_over=True)
+# These two are no trouble, so they count like a cause that is over.
+JOINING = Ailment("joining", is_over=True)
+LEAVING = Ailment("leaving", is_over=True)
 _AILMENT_BY_FAULT: Mapping[str, Ailment] = {
     FaultWord.KILL: DEAD,
     FaultWord.CRASH: _down("crashed"),
@@ -103,9 +107,12 @@ def get_ailment(fault: str) -> Ailment:
 
 
 def read_ailment(cluster: Cluster, health: ComponentHealth) -> Ailment | None:
-    """Return the ailment that a component shows without any diagnosis; None if it is not failing."""
+    """Return the ailment that a component shows without any diagnosis; None if it is well."""
+    if health.condition is Condition.LEAVING:
+        return LEAVING
     if not health.failing:
-        return None
+        store = cluster.stores.get(health.name)
+        return JOINING if store is not None and is_joining(store.pd) else None
     instance = cluster.instances.get(health.name)
     if instance is not None and instance.state in _AILMENT_BY_STATE:
         return _AILMENT_BY_STATE[instance.state]

@@ -173,6 +173,7 @@ class FaultWord(StrEnum):
     LYING_DISK = "lying-disk"
     SNAPSHOTS_FULL = "snapshots-full"
     DAMAGED_FILE = "damaged-file"
+    SCALE_OUT = "scale-out"
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,6 +253,12 @@ SAME_AS: Mapping[str, SameAs] = MappingProxyType(
             FaultWord.ISOLATE_PD,
             "a PD leader whose clock jumps ahead takes every heartbeat for late, until the next ones",
             "the Date header of its answers differs from that of the other components",
+            unseen=True,
+        ),
+        FaultWord.SCALE_OUT: SameAs(
+            FaultWord.PLANNED,
+            "a store that joins or leaves in order is no trouble, so it gets a word on the map and opens no incident",
+            "PD lists one store more, and later calls it Offline while its replicas move away",
             unseen=True,
         ),
         FaultWord.CUT_BETWEEN: SameAs(

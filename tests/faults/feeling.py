@@ -195,6 +195,12 @@ async def _has_duplicate_store(s: InjectedFault) -> bool:
     return bool(raw["State"]["ExitCode"] == 1 and raw["Config"]["Image"] == s.before["Config"]["Image"] and known == 3)
 
 
+async def _has_added_store(s: InjectedFault) -> bool:
+    (helper,) = await s.bed.list_helpers(s.injection)
+    listed = {row["store"]["address"] for row in (await s.bed.ask_pd("/pd/api/v1/stores"))["stores"]}
+    return bool((await s.bed.inspect_named(helper))["State"]["Running"]) and "tikv3:20160" in listed
+
+
 async def _has_corrupt_record(s: InjectedFault) -> bool:
     """Return whether one of the eight records is reversed and the others are unchanged."""
     found = [await s.bed.read_record(f"chaos-console-{s.injection}-{n}") for n in range(8)]
@@ -250,6 +256,7 @@ EFFECT_CHECKS: dict[str, Callable[[InjectedFault], Awaitable[bool]]] = {
     },
     "placement-conflict": _has_conflicting_rule,
     "missing-label": _has_lost_label,
+    "scale-out": _has_added_store,
     "duplicate-store": _has_duplicate_store,
     "corrupt-record": _has_corrupt_record,
     "overload": _has_second_client,

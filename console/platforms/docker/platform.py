@@ -24,6 +24,7 @@ from .faults.disk_hang import DiskHang
 from .faults.network import Partition
 from .faults.overload import WORKLOAD_KINDS
 from .faults.resource import RESOURCE_KINDS
+from .faults.scale_out import ContainerScaleOut
 from .faults.shaping import SHAPING_KINDS
 from .lab import DockerLab
 from .scratch_host import DockerScratchHost
@@ -54,6 +55,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
     *RUINING_KINDS,
+    ContainerScaleOut(),
     *WORKLOAD_KINDS,
     *DATA_KINDS,
 )

@@ -68,6 +68,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
     **{kind.spec.kind: f"{NEEDS_SCRATCH}; it makes none on Kubernetes" for kind in RUINING_KINDS},
+    FaultWord.SCALE_OUT: "Chaos Mesh adds no pod, and the number of stores is TiDB Operator's to change",
     FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",
     FaultWord.ROLLING_RESTART: "the console does not do it to pods; use restart on one after another",
 }

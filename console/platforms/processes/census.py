@@ -148,7 +148,9 @@ class Census:
         servers = [server for server in self.servers.values() if server.instance.id not in spared]
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
-        doubted = {server.process: server.instance for server in servers if doubts_all or server not in running}
+        # A store that the console has added may be on its way into PD's list, so it is doubted only once it has ended.
+        trusted = [server for server in running if server.instance.is_added or not doubts_all]
+        doubted = {server.process: server.instance for server in servers if server not in trusted}
         # A process at the address of a tombstone may be a new store that has not reached PD yet.
         lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
         leaving = {instance.id for instance in lingering.values()}

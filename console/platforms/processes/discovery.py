@@ -35,6 +35,7 @@ from .users import User, read_as
 LOOPBACK_HOST = "127.0.0.1"
 ANY_HOSTS = ("0.0.0.0", "::")  # noqa: S104 - names, not binds
 PD_PEER_PORT = 2380
+ADDED_STORE_PREFIX = "chaos-console-store-"  # of the folder of a store that `scale-out` has added
 # The environment may hold secrets, so only these variables are kept for another start.
 KEPT_VARIABLES = (
     *("PATH", "HOME", "TZ", "LD_LIBRARY_PATH", "MALLOC_CONF", "RUST_BACKTRACE"),
@@ -86,6 +87,11 @@ class ServerSpec(Struct, frozen=True):
     def files(self) -> tuple[str, ...]:
         """The files in which it may leave last words."""
         return tuple(dict.fromkeys(file for file in (self.log, self.errors) if file))
+
+    @property
+    def is_added(self) -> bool:
+        """Whether it is a store that the console has added for a while."""
+        return os.path.basename(os.path.dirname(self.data)).startswith(ADDED_STORE_PREFIX)
 
     @property
     def id(self) -> str:

@@ -239,10 +239,17 @@ class LocalLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def examine_target(self, target: InstanceFacts) -> LocalServer:
+        """Return the target of a fault as its process is now. Raises PlatformError if the console may not start it."""
         server = await asyncio.to_thread(discovery.examine_server, self._census.get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
+        if server.instance.is_added:
+            raise PlatformError(f"{target.service} is the store that scale-out has added, and leaves with that fault")
+        return server
+
+    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+        server = await self.examine_target(target)
         if ends_process:
             try:
                 await self._check_return(server)

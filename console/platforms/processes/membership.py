@@ -167,7 +167,7 @@ async def _ask_stores_standing(
     if not stores:
         return Standing()
     buried = await _list_tombstone_addresses(pd, members)
-    suspects = [store for store in stores if store.id in leaving or _is_among(store, buried)]
+    suspects = [store for store in stores if store.id in leaving or store.is_added or _is_among(store, buried)]
     present = await list_store_addresses(pd, members) if suspects else set()
     # A new store may have the address of a tombstone, so only the list of the present ones decides.
     return _divide_by_list(suspects, present) if present else Standing()

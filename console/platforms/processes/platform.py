@@ -31,6 +31,7 @@ from .limits import LIMIT_KINDS
 from .local import LocalLab
 from .local_choice import find_local_lab
 from .network import NETWORK_KINDS, find_match_obstacle
+from .scale_out import ProcessScaleOut
 from .scratch_host import ProcessScratchHost
 from .scratch_lab import ScratchLab
 from .shell import Shell
@@ -130,6 +131,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
     *RUINING_KINDS,
+    ProcessScaleOut(),
 )
 
 

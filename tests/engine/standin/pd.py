@@ -53,6 +53,8 @@ class PdOrders:
         self.rates: dict[str, dict[str, float]] = {}
         self.rules: list[dict[str, Any]] = []  # beside PD's own
         self.labels: dict[str, dict[str, str]] = {}  # of stores whose labels were changed
+        self.departed: list[list[int]] = []  # the id and the start of each store that was removed
+        self.tombstones: list[dict[str, Any]] = []
 
     def read_limit(self, name: str) -> float:
         """Return the limit that is in force at present."""
@@ -142,8 +144,10 @@ def _build_store(row: dict[str, Any], led: int) -> dict[str, Any]:
 
 def _answer_query(path: str) -> Answer:
     led = list(THIS_MEMBER.map_leaders().values())
-    if path == "/stores":
+    if path == "/stores" or path.startswith("/stores?state=0"):
         rows = [_build_store(r, led.count(i)) for i, r in THIS_MEMBER.stores.items()]
+        if "state=2" in path:
+            rows += [{"store": {**row, "state_name": "Tombstone"}} for row in THIS_MEMBER.told.tombstones]
         random.shuffle(rows)
         return 200, {"count": len(rows), "stores": rows}
     if path == "/members":
@@ -223,6 +227,19 @@ def _change_labels(store: str, changed: dict[str, str | None]) -> Answer:
     return 200, "The store's label is updated."
 
 
+def _remove_store(store: int) -> Answer:
+    """Make a store a tombstone at once: a stand-in has no replica to move first."""
+    row = THIS_MEMBER.stores.pop(store)
+    THIS_MEMBER.told.departed.append([store, row["start"]])
+    THIS_MEMBER.told.tombstones.append({"id": store, "address": row["address"]})
+    return 200, "The store is set as Offline."
+
+
+def _remove_tombstones() -> Answer:
+    THIS_MEMBER.told.tombstones = []
+    return 200, "Remove tombstone successfully."
+
+
 ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
     ("POST", r"/leader/transfer/(\w+)", lambda to, _: _transfer_leader(to)),
     (
@@ -239,6 +256,9 @@ ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
     ("DELETE", r"/config/rule/[\w-]+/([\w-]+)", lambda name, _: _remove_rule(name)),
     ("POST", r"/store/(\d+)/label", lambda store, labels: _change_labels(store, labels)),
     ("DELETE", r"/store/(\d+)/label", lambda store, key: _change_labels(store, {key: None})),
+    ("POST", r"/store/(\d+)/weight", lambda _store, _: (200, "The store's weight is updated.")),
+    ("DELETE", r"/store/(\d+)", lambda store, _: _remove_store(int(store))),
+    ("DELETE", r"/stores/remove-tombstone()", lambda _store, _: _remove_tombstones()),
     ("POST", r"/store/(\d+)/limit", lambda store, body: _set_rate(store, body["type"], body["rate"])),
 ]
 
@@ -306,6 +326,9 @@ def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
         return 200, {str(r): THIS_MEMBER.stores[i]["address"] for r, i in THIS_MEMBER.map_leaders().items()}
     if path == "/standin/beat":
         THIS_MEMBER.stores[body["id"]] = {**body, "beat_ns": time.time_ns()}
+        for store, start in THIS_MEMBER.told.departed:
+            if THIS_MEMBER.stores.get(store, {}).get("start") == start:
+                THIS_MEMBER.stores.pop(store, None)
         return 200, [row["address"] for row in THIS_MEMBER.stores.values()]
     if path == "/v3/maintenance/status":
         header = {"member_id": str(_build_id(MEMBER_NAME)), "raft_term": str(THIS_MEMBER.term)}

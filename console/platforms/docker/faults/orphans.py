@@ -15,11 +15,13 @@ from typing import Any, TypeVar
 
 from console.faults import helper_owner
 from console.faults.platform import Orphan, Sweep
+from console.model.platform import PlatformError
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
 from . import helper
+from .scale_out import remove_helper
 
 HELPER_GRACE_S = 20.0  # a new helper may belong to a console that is about to write its journal
 MAX_PARALLEL_SCANS = 8
@@ -49,7 +51,8 @@ async def sweep_helpers(lab: DockerLab, live: Collection[str]) -> Sweep:
 
     They are helpers that were created late, or whose maker died while it used them.
     """
-    return [(o, await _try_removal(lab.engine.remove(o.container_id))) for o in await list_orphaned_helpers(lab, live)]
+    rows = await _list_orphaned_rows(lab, live)
+    return [(_build_orphan(row), await _try_removal(remove_helper(lab, row))) for row in rows]
 
 
 async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> list[Orphan]:
@@ -87,19 +90,29 @@ async def _scan_containers(
 
 async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:
     """Return the helper containers in this lab whose injection is unknown. Raises EngineError."""
-    orphans = []
+    return [_build_orphan(row) for row in await _list_orphaned_rows(lab, live)]
+
+
+async def _list_orphaned_rows(lab: DockerLab, live: Collection[str]) -> list[dict[str, Any]]:
+    rows = []
     lead = await lab.read_clock_lead(lab.host)
     for row in await _list_helper_rows(lab):
-        labels = row.get("Labels") or {}
-        injection = str(labels.get(HELPER_LABEL, ""))
-        name = str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
+        orphan = _build_orphan(row)
         if (
-            injection not in live
-            and not _may_be_in_use(row, name, lead)
-            and not helper_owner.is_owned_elsewhere(labels, lab.folder)
+            orphan.injection not in live
+            and not _may_be_in_use(row, _read_name(row), lead)
+            and not helper_owner.is_owned_elsewhere(row.get("Labels") or {}, lab.folder)
         ):
-            orphans.append(Orphan("helper", str(row["Id"]), name, injection))
-    return orphans
+            rows.append(row)
+    return rows
+
+
+def _build_orphan(row: Mapping[str, Any]) -> Orphan:
+    return Orphan("helper", str(row["Id"]), _read_name(row), str((row.get("Labels") or {}).get(HELPER_LABEL, "")))
+
+
+def _read_name(row: Mapping[str, Any]) -> str:
+    return str((row.get("Names") or [row["Id"][:12]])[0]).lstrip("/")
 
 
 async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
@@ -175,6 +188,6 @@ async def _build_scan_spec(lab: DockerLab, container: InstanceFacts) -> helper.H
 async def _try_removal(work: Any) -> str:
     try:
         await work
-    except EngineError as error:
+    except PlatformError as error:
         return str(error)
     return ""

@@ -5,9 +5,11 @@ It carries the labels of a helper, by which every revert finds it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from console.faults.kind import MarkedUndo, Order, build_undo
+from console.model.cluster import EMPTY_MAPPING
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 
@@ -49,17 +51,27 @@ async def plan_container(lab: DockerLab, target: InstanceFacts, order: Order) ->
     }
 
 
-async def start_container(lab: DockerLab, undo: SecondContainerUndo, role: str, memory: int) -> None:
+async def start_container(
+    lab: DockerLab,
+    undo: SecondContainerUndo,
+    role: str,
+    memory: int,
+    *,
+    alias: str = "",
+    labels: Mapping[str, str] = EMPTY_MAPPING,
+) -> None:
     """Create and start the container. Raises EngineError.
 
     Args:
         memory: Its limit in bytes, swap included.
+        alias: A further name on its network.
+        labels: Further labels.
     """
     name = build_helper_name(undo["id"], role)
     body: dict[str, Any] = {
         "Entrypoint": undo["entrypoint"],
         "Env": undo["env"],
-        "Labels": build_labels(lab, undo["id"], float(undo["seconds"])),
+        "Labels": {**build_labels(lab, undo["id"], float(undo["seconds"])), **labels},
         "HostConfig": {
             **undo["resolver"],
             "NetworkMode": undo["network"],
@@ -69,6 +81,8 @@ async def start_container(lab: DockerLab, undo: SecondContainerUndo, role: str, 
             "LogConfig": {"Type": "json-file", "Config": {"max-size": "256k", "max-file": "1"}},
         },
     }
+    if alias:
+        body["NetworkingConfig"] = {"EndpointsConfig": {undo["network"]: {"Aliases": [alias]}}}
     await lab.engine.create(name, undo["image"], undo["command"], body)
     await lab.engine.start(name)
 

@@ -225,7 +225,8 @@ class Scheduling:
 
     def _list_targets(self) -> list[StoreMeta]:
         evicted = {*self.evicted_stores, self.slow_hold.store}
-        return [m for m in self.stores.metas.values() if self.stores.is_available(m) and m.id not in evicted]
+        willing = (m for m in self.stores.metas.values() if m.leader_weight)
+        return [m for m in willing if self.stores.is_available(m) and m.id not in evicted]
 
     def _drain_store(self, desc: str, store: int, limit: int) -> int:
         """Move up to `limit` leaders away from a store."""

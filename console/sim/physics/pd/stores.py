@@ -141,7 +141,9 @@ class PdStores:
 
     def receive_heartbeat(self, node: StoreNode) -> None:
         """Receive a store's heartbeat at the leader."""
-        meta = self.metas[node.id]
+        meta = self.metas.get(node.id)
+        if meta is None:  # its tombstone was removed
+            return
         now = self.kernel.now
         meta.last_heartbeat = now
         meta.heartbeat_skew = self.read_clock_offset()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from console.sim.physics.added_store import add_store_if_new
 from console.sim.physics.engine.calls import check_limits, parse_signal
 from console.sim.physics.engine.containers import ContainerLimits, NetworkEndpoint, SimContainer
 from console.sim.physics.engine.engine import EngineRefusalError
@@ -56,6 +57,7 @@ def create_container(world: World, name: str, body: bytes) -> SimContainer:
         read_text(host, "NetworkMode", "HostConfig"),
         read_object(networking, "EndpointsConfig", "Networking"),
     )
+    add_store_if_new(world, container)
     return container
 
 

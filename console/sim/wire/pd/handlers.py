@@ -69,6 +69,22 @@ def set_store_state(q: PdCall) -> WireAnswer:
     return meta if isinstance(meta, WireAnswer) else admin.set_store_state(q.world, meta.id, q.wire_request)
 
 
+def set_store_weight(q: PdCall) -> WireAnswer:
+    """`POST /store/N/weight`."""
+    meta = find_store(q)
+    if isinstance(meta, WireAnswer):
+        return meta
+    weights = admin.parse_body(q.wire_request)
+    if isinstance(weights, WireAnswer):
+        return weights
+    for name in ("leader", "region"):
+        if not isinstance(weights.get(name), int | float) or weights[name] < 0:
+            return answer_pretty(f"bad format {name} weight", 400)
+    meta.leader_weight = float(weights["leader"])
+    meta.region_weight = float(weights["region"])
+    return answer_pretty("The store's weight is updated.")
+
+
 def answer_limits(q: PdCall) -> WireAnswer:
     """`/stores/limit`."""
     rows = {

@@ -24,6 +24,7 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("GET", r"/store/([^/]+)", at.answer_store),
     ("DELETE", r"/store/([^/]+)", at.delete_store),
     ("POST", r"/store/([^/]+)/state", at.set_store_state),
+    ("POST", r"/store/([^/]+)/weight", at.set_store_weight),
     ("POST", r"/store/([^/]+)/label", placement.set_labels),
     ("DELETE", r"/store/([^/]+)/label", placement.delete_label),
     ("POST", r"/store/([^/]+)/limit", lambda q: admin.set_limit(q.world, q.wire_request)),

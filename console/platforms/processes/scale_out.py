@@ -1,0 +1,126 @@
+"""A store that joins and leaves, as a process of this machine: the target's program, run by the target's user."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from typing import Any
+
+import msgspec
+import psutil
+from msgspec.structs import replace
+
+from console.faults.fault_catalogue import FAULTS
+from console.faults.kind import Order
+from console.faults.scale_out import JoinUndo, ScaleOut, plan_join
+from console.faults.scratch.record import choose_ports
+from console.model.fault import Availability
+from console.model.platform import PlatformError
+from console.model.scratch import ScratchSpec
+from console.model.vocabulary import FaultWord
+from console.observe.instance_facts import InstanceFacts
+from console.tikv.address import join_address, split_address
+from console.tikv.last_words import find_last_words
+
+from . import discovery, launch
+from .discovery import ADDED_STORE_PREFIX, LocalServer
+from .lab import MAX_LOG_BYTES, ProcessLab
+from .local import LocalLab
+from .log_files import read_local_end
+from .users import User, run_as
+
+_CHECK_PLACE = '[ -w "$1" ] || { echo "its user cannot make a folder in $1" >&2; exit 1; }'
+_MAKE_FOLDER = 'mkdir -m 700 -- "$1" && printf %s "$2" >"$1/tikv.toml"'
+
+
+class ProcessJoinUndo(JoinUndo):
+    """The plan of a store that joins as a process."""
+
+    folder: str  # beside the target's data; it holds all files of the new store
+    launch: dict[str, Any]  # the new store as a `LocalServer`, without a process of its own
+
+
+class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
+    """The new store has free ports at the target's address. Its files are touched only as the target's user."""
+
+    spec = FAULTS[FaultWord.SCALE_OUT].done_by("the store's program once more, with an empty folder beside its data")
+
+    async def check_availability(self, lab: ProcessLab) -> Availability:
+        if isinstance(lab, LocalLab):
+            return Availability(True)
+        reason = "TiUP keeps the list of this cluster's servers, and would not know of the new one"
+        return Availability(False, reason, "use `tiup cluster scale-out` and `scale-in`, which the console follows")
+
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> ProcessJoinUndo:
+        assert isinstance(lab, LocalLab)
+        model = await lab.examine_target(target)
+        place = os.path.dirname(model.instance.data.rstrip("/"))
+        try:
+            await asyncio.to_thread(launch.check_start, model)
+            await asyncio.to_thread(run_as, model.owner, _CHECK_PLACE, [place])
+        except PlatformError as error:
+            raise PlatformError(f"no store like {target.service} can be started: {error}") from error
+        host, _ = split_address(model.instance.dialled[0])
+        ports = (await asyncio.to_thread(choose_ports, ScratchSpec()))["tikv0"]
+        join = await plan_join(lab, target, order, join_address(host, ports.client))
+        folder = os.path.join(place, f"{ADDED_STORE_PREFIX}{order.id}")
+        command = (
+            model.command[0],
+            f"--addr={join['address']}",
+            f"--status-addr={join_address(host, ports.second)}",
+            f"--pd-endpoints={join['pd']}",
+            f"--data-dir={folder}/data",
+            f"--config={folder}/tikv.toml",
+            f"--log-file={folder}/tikv.log",
+        )
+        # In the control groups of the target it would share its limits, and end with its service.
+        settings = replace(model.settings, control_groups=()) if model.settings else None
+        output = f"{folder}/tikv.out"
+        store = replace(model, command=command, settings=settings, output=output, standard_output=output)
+        return {**join, "folder": folder, "launch": msgspec.to_builtins(replace(store, supervisor=None))}
+
+    async def start_store(self, lab: ProcessLab, undo: ProcessJoinUndo) -> None:
+        store = _read_launch(undo)
+        await asyncio.to_thread(run_as, store.owner, _MAKE_FOLDER, [undo["folder"], undo["config"]])
+        await asyncio.to_thread(launch.start_again, store)
+
+    async def stop_store(self, lab: ProcessLab, undo: ProcessJoinUndo) -> None:
+        await asyncio.to_thread(_end_processes, undo)
+        await asyncio.to_thread(run_as, _read_owner(undo), 'rm -rf -- "$1"', [undo["folder"]])
+
+    async def describe_end(self, lab: ProcessLab, undo: ProcessJoinUndo) -> str | None:
+        if await asyncio.to_thread(_find_processes, undo):
+            return None
+        log = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES)
+        words = find_last_words(log.text.splitlines()) if log else None
+        return words.summary if words else "its process is gone"
+
+    async def is_store_left(self, lab: ProcessLab, undo: ProcessJoinUndo) -> bool:
+        has_folder = await asyncio.to_thread(run_as, _read_owner(undo), '[ ! -e "$1" ] || echo yes', [undo["folder"]])
+        return bool(has_folder or await asyncio.to_thread(_find_processes, undo))
+
+
+def _read_launch(undo: ProcessJoinUndo) -> LocalServer:
+    return msgspec.convert(undo["launch"], LocalServer)
+
+
+def _read_owner(undo: ProcessJoinUndo) -> User:
+    return _read_launch(undo).owner
+
+
+def _find_processes(undo: ProcessJoinUndo) -> list[psutil.Process]:
+    """Return the process of the new store, by its user and its folder. It blocks."""
+    uid = _read_owner(undo).uid
+    own = [s for s in discovery.find_servers() if s.owner.uid == uid and s.instance.data == f"{undo['folder']}/data"]
+    return [process for server in own if (process := server.process.find_process())]
+
+
+def _end_processes(undo: ProcessJoinUndo) -> None:
+    """Kill the new store: it holds nothing that an orderly stop would save. Raises PlatformError."""
+    for process in _find_processes(undo):
+        try:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.kill()
+        except psutil.Error as error:
+            raise PlatformError("the new store belongs to another user") from error
