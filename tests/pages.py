@@ -60,6 +60,11 @@ FAULTS_REQUIREMENTS = """## Requirements
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.
 - `duplicate` and `corrupt` need netem.
+- `disk-hang` needs strace, in the helper image or on the host. It holds syncs and no plain write, and slows every
+  other system call.
+- `long-absence` changes the other stores through their status ports. It needs writes: an idle region gets no snapshot.
+- `scale-out` is refused while PD has a tombstone, with encryption at rest, and in Docker with TLS or several engines.
+  In Docker the new store is a helper: the console shows it as PD reports it, and no cut parts it from another store.
 - `cpu-stress` and `disk-slow` are refused on a rootless engine, and on Podman under systemd.
 """
 

@@ -152,7 +152,7 @@ def score_answers(fault: str, *said: str) -> FlightScore:
 def test_every_kind_can_be_scored(kind: str) -> None:
     said = score_answers(kind, find_answer_word(kind))
     assert (said.fault_top1, said.fault_top3, said.live_right, said.right) == (True, True, True, True)
-    wrong = "kill" if find_answer_word(kind) != "kill" else "pause"
+    wrong = "pause" if is_correct_diagnosis("kill", kind) else "kill"
     assert not score_answers(kind, wrong).right
 
 

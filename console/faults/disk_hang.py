@@ -16,7 +16,7 @@ from .kind import InstanceUndo, require_instance
 from .lab import Lab, read_loop_time
 from .store_status import read_raft_settings
 
-TIMEOUT_SETTING = "disk-hang-timeout"  # TiKV has it since 8.5.7 (docs/facts/tikv.md 3.4)
+TIMEOUT_SETTING = "disk-hang-timeout"  # TiKV has it since 8.5.7 (docs/facts/tikv.md 3.5)
 DEFAULT_TIMEOUT_S = 60.0
 LAST_MOMENTS_S = 4.0  # a store that has decided to end writes its log for up to 2 s, and then its backtrace
 POLL_S = 0.25

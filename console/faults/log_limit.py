@@ -1,7 +1,7 @@
 """A short Raft log while a store is away, so that it has to catch up by snapshots: the parameter `log_limit`.
 
 A leader drops the older half of its log once that has `raft-log-gc-count-limit` entries, even if a follower lacks them.
-By default that takes 196,608 writes to one region (docs/facts/tikv.md 2.2).
+By default that takes 196,608 writes to one region (docs/facts/tikv.md 3.6).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from .store_status import list_running, read_counters, read_raft_settings, write
 LOG_LIMIT: Final = "log_limit"  # the parameter, and the key of the former values in the plan of the revert
 STORE_SETTING = "raft-log-gc-count-limit"
 MIN_ENTRIES = 11  # TiKV refuses a limit that is not above its merge-max-log-gap
-SNAPSHOT_WAIT_S = 20.0  # a leader notices a returned follower within seconds, and then makes and sends the snapshot
+SNAPSHOT_WAIT_S = 12.0  # from the verified return of a store; its leaders have noticed it before PD has
 SNAPSHOT_POLL_S = 2.0  # a page of metrics costs its store some time
 
 

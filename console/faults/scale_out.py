@@ -1,7 +1,7 @@
 """A store that joins the cluster and leaves it again, on every platform that can start one.
 
 The revert is PD's orderly removal. It never uses `force`, and the store runs until PD calls it a tombstone, which it
-does only when every replica has moved away (docs/facts/tikv.md 2.1).
+does only when every replica has moved away (docs/facts/tikv.md 2.1, 3.6).
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 LAST_WORDS_KIND = "last-words"  # of the observation
-# TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.4).
+# TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.5).
 _HUNG_DISK_WORDS = ("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability")
 
 

@@ -23,6 +23,7 @@ from .conftest import PATIENCE_S
 KINDS = (
     "kill", "partition", "isolate-pd", "isolate-peers", "isolate-clients", "one-way", "loss", "latency", "reorder",
     "duplicate", "corrupt", "bandwidth", "dns", "cpu-stress", "disk-slow", "clock-skew",
+    "disk-hang", "long-absence",
 )  # fmt: skip
 
 

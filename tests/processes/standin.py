@@ -60,6 +60,10 @@ def list_stores(cluster, path):
 def answer(path):
     if path == "/grow":
         return len(b"x" * (256 << 20))
+    if path == "/sync":
+        with open(FLAGS["--log-file"], "a") as log:
+            os.fsync(log)
+        return {}
     if path.startswith("/links/"):
         return probe_link(path.removeprefix("/links/"))
     cluster = json.loads((FOLDER / "cluster.json").read_text())

@@ -1,4 +1,4 @@
-"""Detector of hung disks: a server that answers, and gets nothing onto its disk (docs/facts/tikv.md 3.4)."""
+"""Detector of hung disks: a server that answers, and gets nothing onto its disk (docs/facts/tikv.md 3.5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Detector of a store that was away for so long that it catches up by snapshots (docs/facts/tikv.md 2.2)."""
+"""Detector of a store that was away for so long that it catches up by snapshots (docs/facts/tikv.md 3.6)."""
 
 from __future__ import annotations
 

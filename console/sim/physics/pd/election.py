@@ -232,7 +232,7 @@ class Elections:
 
     def _forget_etcd_leader(self, member: PdMember) -> None:
         self._loss_timers.pop(member.name, None)
-        # A member whose disk hangs never gets to notice that etcd's leader is gone (docs/facts/tikv.md 3.4).
+        # A member whose disk hangs never gets to notice that etcd's leader is gone (docs/facts/tikv.md 3.5).
         if member.serving and member.hung_since is None and not self.has_quorum(member):
             with self.kernel.change():
                 member.etcd_leader = None

@@ -1,0 +1,203 @@
+"""A hung disk, a long absence and a store that joins: their diagnoses, their reverts, and the verdict of a run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
+from console.detect.crashes import OrderedEnd, list_crashes
+from console.experiments.runs.experiment import run_experiment
+from console.faults.kind import RevertUnderWayError
+from console.faults.revert_procedure import revert_one
+from console.model.cluster import Cluster
+from console.model.crash import Crash, LastWords
+from console.model.experiment import Status
+from console.model.fault import InjectionRequest, InjectionState, Outcome, Refusal
+from console.platforms.docker.faults.scale_out import remove_helper
+from console.session.live import Session
+from console.sim.physics.pd.stores import StoreMeta, StoreState
+from console.sim.physics.store.snapshots import LIMIT_SETTING
+from console.sim.physics.world import World
+from console.tikv.last_words import find_last_words
+from tests.experiments.test_running import load_experiment
+from tests.marks import parametrize_first_quick
+
+from .bed import SimBed
+from .fixtures import Hand
+from .journal_file import map_states
+from .shell import Shell
+from .test_crash import crash_console, snapshot_cluster, wait_until_restored, wait_until_reverted
+
+CRASHES = Path(__file__).parents[1] / "records" / "crashes"
+
+
+def read_words(name: str) -> LastWords:
+    words = find_last_words((CRASHES / name).read_text().splitlines())
+    assert words is not None
+    return words
+
+
+async def wait_for(session: Session, seconds: float) -> None:
+    until = session.now() + seconds
+    await session.wait_until(lambda: session.now() > until, seconds + 1)
+
+
+async def wait_in_world(bed: SimBed, condition: Callable[[World], bool]) -> None:
+    async def look() -> bool:
+        return bed.server.call(condition)
+
+    await bed.wait_until(look, "a state of the simulated world", 60)
+
+
+def list_named(session: Session) -> list[tuple[str, str]]:
+    return [(judged.diagnosis.fault, judged.diagnosis.component) for judged in session.judged]
+
+
+# -- a hung disk -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("component", "t", "log", "is_finding"),
+    [
+        ("tikv1", 72, "disk-hang.log", False),
+        ("tikv1", 72, "snapshot-panic.log", True),
+        ("tikv2", 72, "disk-hang.log", True),
+        ("tikv1", 200, "disk-hang.log", True),
+    ],
+)
+def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, log: str, is_finding: bool) -> None:
+    crash = Crash(component, t, read_words(log))
+    hang = OrderedEnd("tikv1", 10, 100, is_over_disk=True)
+    found = list_crashes(Cluster(crashes=(crash,)), (), 0, [hang], allows_kills=False)
+    assert found == ((crash,) if is_finding else ())
+
+
+@parametrize_first_quick("target", ["tikv1", "pd-leader", "pd-follower"])
+def test_a_hung_disk_is_named(target: str) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            await wait_for(session, 12)
+            done = await session.operations.inject(InjectionRequest("disk-hang", target))
+            assert not isinstance(done, Refusal), done
+            await wait_for(session, 18)
+            assert list_named(session) == [("disk-hang", done[0].component)]
+
+    run_in_virtual_time(play())
+
+
+@pytest.mark.thorough
+async def test_the_revert_starts_a_store_that_has_ended_itself(bed: SimBed, hand: Hand) -> None:
+    injection = await hand.inject_or_fail("disk-hang", "tikv1")
+    await wait_in_world(bed, lambda world: not world.find_container("tikv1").alive)
+    assert (await bed.inspect("tikv1"))["State"]["ExitCode"] == 1
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert result.outcome is Outcome.COMPLETE, result.detail
+    assert await bed.probe_port("tikv1") == 200
+
+
+# -- a long absence --------------------------------------------------------------------------------------------------
+
+
+@parametrize_first_quick(
+    ("kind", "entries", "told"),
+    [
+        ("long-absence", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
+        ("isolate-peers", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
+        ("long-absence", 100_000, "no snapshot was sent"),
+    ],
+)
+def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, told: str) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            await wait_for(session, 6)
+            first, _, last = get_world_lab(session).world.stores.values()
+            first.config[LIMIT_SETTING] = "150000"
+            done = await session.operations.inject(InjectionRequest(kind, "tikv1", {"log_limit": entries}))
+            assert not isinstance(done, Refusal), done
+            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == (str(entries), str(entries))
+            await wait_for(session, 22)
+            (revert,) = await session.operations.revert_injections([done[0].id], "the test")
+            assert revert.outcome is Outcome.COMPLETE
+            assert told in revert.detail
+            assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == ("150000", "196608")
+            await wait_for(session, 6)
+            assert (("long-absence", "tikv1") in list_named(session)) == (entries == 20)
+
+    run_in_virtual_time(play())
+
+
+# -- a store that joins and leaves -----------------------------------------------------------------------------------
+
+
+def list_states(world: World) -> list[StoreState]:
+    return [meta.state for meta in world.pd.stores.metas.values()]
+
+
+def set_repair(bed: SimBed, *, is_on: bool) -> None:
+    values = {"schedule.enable-replace-offline-replica": json.dumps(is_on)}
+    bed.server.call(lambda world: world.pd.config.update_values(values))
+
+
+@pytest.mark.thorough
+async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: Hand) -> None:
+    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    await wait_in_world(bed, lambda world: world.pd.count_regions(max(world.stores)) > 0)
+    set_repair(bed, is_on=False)
+    lab = hand.actor.lab
+    pace = replace(bed.pace, undo_s=2, verify_s=0.1)
+    result = await revert_one(lab, hand.actor.journal, injection, "the test", pace=pace)
+    assert (result.outcome, "still holds" in result.detail) == (Outcome.PARTIAL, True), result.detail
+    assert map_states(hand.database) == {injection.id: InjectionState.REVERTING}
+    (row,) = await lab.engine.list_containers({"chaos-console.store-address": None})
+    with pytest.raises(RevertUnderWayError, match="still holds"):  # the sweep after a lost journal
+        await remove_helper(lab, row)
+    assert (await bed.inspect_named(row["Id"]))["State"]["Running"]
+
+    set_repair(bed, is_on=True)
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert result.outcome is Outcome.COMPLETE, result.detail
+    assert bed.server.call(list_states) == [StoreState.UP] * 3
+    assert bed.server.call(lambda world: {len(region.peers) for region in world.raft.regions.values()}) == {3}
+    assert await bed.list_helpers() == []
+
+
+async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand: Hand) -> None:
+    buried = StoreMeta(99, "old:20160", "old:20180", state=StoreState.TOMBSTONE)
+    bed.server.call(lambda world: world.pd.stores.metas.update({99: buried}))
+    refusal = await hand.inject("scale-out", "tikv1")
+    assert isinstance(refusal, Refusal)
+    assert "it has that of store 99" in refusal.reason
+
+
+# -- all three -------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["disk-hang", "long-absence", "scale-out"])
+async def test_nothing_is_left_after_a_sigkill_of_the_console(bed: SimBed, shell: Shell, kind: str) -> None:
+    was = await snapshot_cluster(bed, kind)
+    await crash_console(bed, shell, (kind, "store", "verified"), watched=True)
+    await wait_until_reverted(bed, shell)
+    await wait_until_restored(bed, kind, was)
+    nodes = bed.server.call(lambda world: list(world.stores.values()))
+    assert not any(node.disk.hung for node in nodes)
+    assert {node.config.get(LIMIT_SETTING, "196608") for node in nodes} == {"196608"}
+    assert bed.server.call(list_states) == [StoreState.UP] * 3
+
+
+@pytest.mark.thorough
+def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            assert session.components.actor is not None
+            experiment = load_experiment("infra-disk-hang")
+            run = await run_experiment(session, experiment, tmp_path, session.components.actor.db, lambda *_: None)
+            assert [crash.words.is_over_hung_disk for crash in session.view().cluster.crashes] == [True]
+        assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
+
+    run_in_virtual_time(play())

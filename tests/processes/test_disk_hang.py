@@ -1,0 +1,58 @@
+"""Test a hung disk of a bare process with the machine's own strace."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import time
+from pathlib import Path
+
+import httpx
+import pytest
+
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.platforms.processes import held_fault
+from console.platforms.processes.local_choice import find_local_lab
+from console.tikv.tls import NO_TLS
+
+from .conftest import StandIns, inject, open_console, revert, wait_until
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("strace"), reason="it needs root and strace")
+
+
+def is_traced(servers: StandIns, name: str) -> bool:
+    return "TracerPid:\t0\n" not in Path(f"/proc/{servers.find(name).pid}/status").read_text()
+
+
+@pytest.mark.thorough
+async def test_syncs_wait_while_the_process_answers_and_an_ended_store_returns(servers: StandIns) -> None:
+    servers.start()
+    url = f"http://{servers.status['tikv1']}"
+    async with open_console(f"local://{servers.id}") as session, httpx.AsyncClient(trust_env=False) as client:
+        await inject(session, "disk-hang", "tikv1")
+        sync = asyncio.create_task(client.get(f"{url}/sync", timeout=60))
+        assert (await client.get(f"{url}/status", timeout=30)).status_code == 200
+        assert not (await asyncio.wait({sync}, timeout=0.5))[0]
+        await revert(session)
+        assert (await sync).status_code == 200
+
+        await inject(session, "disk-hang", "tikv1")
+        servers.find("tikv1").kill()
+        await asyncio.to_thread(wait_until, lambda: servers.find("tikv1") is None)
+        await revert(session)
+    assert not is_traced(servers, "tikv1")
+
+
+@pytest.mark.thorough
+async def test_it_ends_without_the_console(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
+    servers.start()
+    lab = await find_local_lab(servers.id, NO_TLS)
+    listed = await lab.list_instances()
+    kind = load_platform("processes").kinds["disk-hang"]
+    await kind.apply(lab, await kind.plan(lab, listed[0], Order(f"{time.time_ns():x}"[-8:], {}, 3, listed)))
+    await lab.disconnect()
+    wait_until(lambda: is_traced(servers, "pd0"))
+    wait_until(lambda: not is_traced(servers, "pd0"))
