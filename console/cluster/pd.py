@@ -157,22 +157,26 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         if ignores_older and store.pd is not None and _is_older_heartbeat(known, row):
             continue  # the whole row is out of date: state, space, leaders and scores come with the heartbeat
         stores[name] = replace(store, pd=_build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock))
-    return replace(cluster, stores=_drop_departed(cluster, stores, rows))
+    return _drop_departed(replace(cluster, stores=stores), rows)
 
 
-def _drop_departed(cluster: Cluster, stores: dict[str, Store], rows: Sequence[Mapping[str, Any]]) -> dict[str, Store]:
-    """Return the stores without those that have left: PD lists no tombstones.
+def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Cluster:
+    """Take out the stores that have left: PD lists no tombstones.
 
     One whose instance runs has to be on its way out. The short list of those that are leaving tells nothing.
     """
     is_whole = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
     listed = {row["id"] for row in rows}
-    unlisted = {name: s.pd for name, s in stores.items() if s.pd is not None and s.pd.id not in listed}
-    if not is_whole or not unlisted:
-        return stores
+    described = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
+    unlisted = {name: pd for name, pd in described.items() if pd.id not in listed}
+    if not is_whole or not (unlisted or cluster.departed):
+        return cluster
     running = {name for name, instance in cluster.instances.items() if instance.state == "running"}
-    departed = {name for name, pd in unlisted.items() if is_leaving(pd) or name not in running}
-    return {name: store for name, store in stores.items() if name not in departed}
+    gone = {name for name, pd in unlisted.items() if is_leaving(pd) or name not in running}
+    # Only an instance can show symptoms after its store has left, and a new store may take the name.
+    departed = (gone | (cluster.departed - described.keys())) & cluster.instances.keys()
+    stores = {name: store for name, store in cluster.stores.items() if name not in gone}
+    return replace(cluster, stores=stores, departed=frozenset(departed))
 
 
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:

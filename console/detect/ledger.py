@@ -18,6 +18,7 @@ from .symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, describe_finding
 FindingKey = tuple[Vantage, Symptom, str | None]
 WITHDRAWN = -math.inf  # the end of a finding that turned out to be wrong
 FIGURE_PERIOD_S = 1.0  # between two updates of a finding's figures
+DEPARTURE_S = 10.0  # from a store's leaving until an idle console has read PD's list
 
 
 class Detector(Protocol):
@@ -60,6 +61,7 @@ class Ledger:
         self.noise = Noise(Cluster(), ())
         self._t = 0.0
         self._noun = "container"
+        self._departed: frozenset[str] = frozenset()
         self._updated_at: dict[FindingKey, float] = {}
         self._highest: dict[FindingKey, float] = {}
         self._changed: list[Finding] = []
@@ -69,6 +71,12 @@ class Ledger:
         self._t = cluster.t
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
+        if cluster.departed != self._departed:
+            self._departed = cluster.departed
+            # The end of a store that has left may have been seen a moment before PD's list.
+            for finding in [f for f in self.active.values() if f.component in self._departed]:
+                is_its_end = cluster.t - finding.onset <= DEPARTURE_S
+                self._end_finding(finding, WITHDRAWN if is_its_end else cluster.t)
 
     def report(
         self,
@@ -92,6 +100,8 @@ class Ledger:
             witness: If it is not the symptom's usual one.
             is_extreme: Strong enough for one even on a busy host.
         """
+        if component in self._departed:  # Whatever becomes of it is no trouble of the cluster.
+            return
         row = SYMPTOMS[symptom]
         witness = witness or row.witness
         doubt = None if row.standing is Standing.FACT else self.noise.find_doubt(witness, component)

@@ -382,6 +382,7 @@ class Cluster(Struct, frozen=True):
     reads: OwnReads = OwnReads()
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left last words, oldest first
+    departed: frozenset[str] = frozenset()  # the stores that PD has listed, and has taken out since
     sources: Mapping[str, SourceHealth] = EMPTY_MAPPING
     observer: Observer = Observer()
     platform: str = DEFAULT_PLATFORM

@@ -62,7 +62,7 @@ _PLAIN_SERIES = {
     "tikv_raftstore_slow_score": _PlainSeries("slow_score", _Label("type", "raft")),  # of the raft log's disk
     "tikv_raftstore_region_count": _PlainSeries("leaders", _Label("type", "leader")),
     "tikv_pd_reconnect_total": _PlainSeries("pd_failures", _Label("type", "failure")),
-    "tikv_server_snapshot_task_total": _PlainSeries("snapshots_sent", _Label("type", "send")),
+    "tikv_raftstore_raft_ready_handled_total": _PlainSeries("snapshots_applied", _Label("type", "snapshot")),
     "tikv_store_size_bytes": _PlainSeries("available", _Label("type", "available")),
     "tikv_grpc_msg_duration_seconds_sum": _PlainSeries("grpc_s"),
     "tikv_grpc_msg_duration_seconds_count": _PlainSeries("grpc_n"),
@@ -100,7 +100,7 @@ _INTERNAL_REQUESTS = frozenset(
 # Results of the engine that a client gets as an error. Others only tell it where a region is now, or whose a lock is.
 _RESULT_SERIES = "tikv_storage_engine_async_request_total"
 _FAILED_SERIES = "tikv_grpc_msg_fail_total"
-_SNAPSHOT_SERIES = "tikv_raftstore_snapshot_total"  # by type and status
+_MESSAGE_SERIES = "tikv_raftstore_raft_sent_message_total"  # by type and status
 _DISK_FULL = "err_disk_full"
 _FAILED_RESULTS = frozenset({"err_timeout", "err_undetermind", "err_other", "err_server_is_busy", _DISK_FULL})
 
@@ -109,7 +109,7 @@ _BUCKET_SERIES = f"{_REQUEST_METRIC}_bucket"  # requests of all types, by their 
 MAX_BUCKETS = 64
 _MAX_FIGURES = len(_PLAIN_SERIES) + len(_PEER_SERIES) * MAX_PEERS  # of one page, without its buckets
 _NONZERO_VALUE = re.compile(r" (?!0\r?\n)[^\n]*")
-_ALL_SERIES = (*_PLAIN_SERIES, *_PEER_SERIES, _BUCKET_SERIES, _RESULT_SERIES, _FAILED_SERIES, _SNAPSHOT_SERIES)
+_ALL_SERIES = (*_PLAIN_SERIES, *_PEER_SERIES, _BUCKET_SERIES, _RESULT_SERIES, _FAILED_SERIES, _MESSAGE_SERIES)
 _METRICS = sorted({re.sub(r"_(sum|count|bucket)$", "", s) for s in _ALL_SERIES})
 
 
@@ -207,9 +207,9 @@ def _find_names(series: str, labels: str, known: int) -> tuple[str, ...]:
         return ("errors",) if result in _FAILED_RESULTS else ()
     if series == _FAILED_SERIES:
         return ("errors",)
-    if series == _SNAPSHOT_SERIES:
-        is_applied = _read_label(labels, "type") == "apply" and _read_label(labels, "status") == "success"
-        return ("snapshots_applied",) if is_applied else ()
+    if series == _MESSAGE_SERIES:
+        is_sent = _read_label(labels, "type") == "snapshot" and _read_label(labels, "status") == "accept"
+        return ("snapshots_sent",) if is_sent else ()
     if plain := _PLAIN_SERIES.get(series):
         if plain.label is None or (not labels and series in _LATER_LABELLED_SERIES):
             return (plain.figure,)

@@ -200,3 +200,10 @@ def test_the_leader_is_never_known_by_pds_own_name_of_it() -> None:
     ]
     assert [fold_all(stream[:n]).leader for n in (2, 3, 4)] == [None, "pd0", "pd0"]
     assert fold_all(stream).leader_changed is None
+
+
+@pytest.mark.parametrize(("state", "left"), [("Up", {"tikv0": 1}), ("Offline", {"tikv0": 1, "tikv1": 2})])
+def test_a_store_is_forgotten_once_a_whole_list_lacks_it(state: str, left: dict[str, int]) -> None:
+    """A list of leaving stores alone is PD's answer to the short question."""
+    both = observe_stores(1, (1, "tikv0:20160"), (2, "tikv1:20160"))
+    assert map_store_ids(fold_all([both, observe_stores(2, (1, "tikv0:20160"), state=state)])) == left

@@ -137,6 +137,7 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
         [
             ({"type": "prevote", "status": "accept"}, numbers.prevotes),
             ({"type": "vote", "status": "accept"}, numbers.votes),
+            ({"type": "snapshot", "status": "accept"}, numbers.snapshots_sent),
         ],
     )
     page.add_family(
@@ -146,16 +147,10 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
         [({"type": "unreachable", "store_id": str(s)}, n) for s, n in sorted(numbers.unreachable.items())],
     )
     page.add_family(
-        "tikv_raftstore_snapshot_total",
+        "tikv_raftstore_raft_ready_handled_total",
         "counter",
-        "Total number of raftstore snapshot processed.",
-        [({"status": "success", "type": "apply"}, numbers.snapshots_applied)],
-    )
-    page.add_family(
-        "tikv_server_snapshot_task_total",
-        "counter",
-        "Total number of snapshot task",
-        [({"type": "send"}, numbers.snapshots_sent)],
+        "Total number of raft ready handled.",
+        [({"type": "snapshot"}, numbers.snapshots_applied)],
     )
     name = "tikv_raftstore_disk_probe_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
