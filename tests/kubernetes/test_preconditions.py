@@ -57,7 +57,9 @@ async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube
 async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
     (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]
-    assert refused == "disk-slow, disk-full: Chaos Mesh has faults of disks for amd64 only, and node1 is arm64"
+    assert refused == (
+        "disk-slow, disk-hang, disk-full: Chaos Mesh has faults of disks for amd64 only, and node1 is arm64"
+    )
 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])
