@@ -152,6 +152,13 @@ def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
     return replace(document, data={**document.data, "extensions": allowed})
 
 
+def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
+    """Return a checked file so that it describes this scratch lab."""
+    lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
+    blocks = map(read_mapping, data["extensions"])
+    return {**data, "extensions": [{**b, "lab": lab} if b.get("name") == EXTENSION_NAME else b for b in blocks]}
+
+
 def check_experiment(
     document: ExperimentDocument, asked: Mapping[str, Any] | None = None
 ) -> Experiment | list[FileProblem]:

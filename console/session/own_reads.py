@@ -7,6 +7,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 from console.faults.guard import describe_forbidden
+from console.faults.scratch.record import read_record
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 PERMISSION_PERIOD_S = 2.0
 TURNED_OFF = "they are turned off; `:reads on` starts them"
+LAB_RENEWED = "the scratch lab is being made anew"
 NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating region; `:reads on` starts them"
 
 
@@ -63,6 +65,9 @@ class ReadingSupervisor:
         await clock.sleep_until_due(clock.now(), PERMISSION_PERIOD_S)
 
     def _find_refusal(self) -> str | None:
+        # The client has to start anew with such a lab: it would wait for ever on the stores and regions of the old one.
+        if (scratch := read_record(self._components.project)) is not None and not scratch.is_ready:
+            return LAB_RENEWED
         if self._choice != "auto":
             return TURNED_OFF if self._choice == "off" else None
         instances = list(self._sources.directory.instances.values())

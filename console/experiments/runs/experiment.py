@@ -14,6 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from console import __version__
 from console.detect.crashes import OrderedEnd
 from console.experiments import chaoslib_runner, library
@@ -23,6 +25,7 @@ from console.experiments.chaoslib_secrets import remove_inline_secrets
 from console.experiments.criteria import list_oracles
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
+from console.experiments.validation import add_lab
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_disarmed
@@ -336,8 +339,12 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
         # The servers that run now are those of the fresh lab.
         evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_ruined_logs, scratch)})
+    document = remove_inline_secrets(run.experiment.raw)
+    if scratch is not None:  # Whoever gets the archive has no such lab, so its file describes one.
+        document = add_lab(document, scratch.spec)
+        scratch = msgspec.structs.replace(scratch, is_temporary=True)
     command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, scratch)
-    await asyncio.to_thread(write_archive, folder, run, remove_inline_secrets(run.experiment.raw), command, evidence)
+    await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
 
 
 async def _find_scratch(session: Session) -> ScratchRecord | None:

@@ -49,8 +49,10 @@ before=$(show)
 dd if=/dev/urandom of="$file" bs=1 seek=$offset count={DAMAGE_BYTES} conv=notrunc 2>/dev/null
 [ "$(show)" = "$before" ] || echo "{DAMAGE_BYTES} bytes of $file are overwritten at $offset" >"$note"
 """
-_TRY_SNAPSHOT = """if [ ! -L snap ] || head -c 1 /dev/zero 2>/dev/null >snap/trial; then exit 0; fi
-if [ -e snap/trial ]; then rm snap/trial; echo 'its folder of snapshots takes no more byte'; fi"""
+_TRY_SNAPSHOT = """[ -L snap ] || exit 0
+(echo x >snap/trial) 2>/dev/null || :
+if [ -e snap/trial ] && [ ! -s snap/trial ]; then echo 'its folder of snapshots takes no more byte'; fi
+rm -f snap/trial"""
 
 
 class RuinUndo(MarkedUndo):

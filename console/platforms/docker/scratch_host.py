@@ -29,10 +29,10 @@ STORE_MEMORY_BYTES = 2 << 30
 OPEN_FILES = 20_000
 VOLUME = "/data"
 FULL_FOLDER = "/full"
-_FULL_TMPFS = {FULL_FOLDER: "size=4k"}
-_FILL = f"head -c 4096 /dev/zero >{FULL_FOLDER}/filler"
 # The configuration travels in a variable, so that the engine needs no file of this machine.
-_START = f'{_FILL} && mkdir -p "$DATA" && printf %s "$CONFIG" >{VOLUME}/config.toml && exec "$@"'
+_START = f"""set -e; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
+mkdir -p "$DATA"; printf %s "$CONFIG" >{VOLUME}/config.toml; exec "$@"
+"""
 
 
 class DockerScratchHost(ScratchHost):
@@ -89,13 +89,19 @@ class DockerScratchHost(ScratchHost):
         return _map_ids(record).get(target.service) == target.id
 
     async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
-        """A container of the store's own image runs it, so that the store may be frozen or down."""
+        """Nothing runs in a container that is frozen or down, so then a second one gets its image and its volume."""
         assert isinstance(lab, DockerLab)
-        command = (f"{_FILL} && cd {VOLUME}/{server} && {{ {script}\n}}",)
-        spec = HelperSpec(
-            "", command, (), _map_ids(record)[server], shell_image=record.programs["tikv"], tmpfs=_FULL_TMPFS
-        )
-        return await run_once(lab, record.name, command, spec)
+        container = _map_ids(record)[server]
+        in_folder = f"cd {VOLUME}/{server} || exit\n{script}"
+        facts = await lab.inspect_instance(container)
+        if facts is not None and facts.running and not facts.paused:
+            # The store may end meanwhile, as after a damage. The scripts for a running store can be repeated.
+            with contextlib.suppress(EngineError):
+                code, output = await lab.execute(container, ["/bin/sh", "-c", in_folder])
+                if not code:
+                    return output
+        spec = HelperSpec("", (in_folder,), (), volumes_from=container, shell_image=record.programs["tikv"])
+        return await run_once(lab, record.name, spec.command, spec)
 
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
         return FULL_FOLDER
@@ -169,7 +175,7 @@ def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
             "Memory": memory,
             "MemorySwap": memory,
             "Ulimits": [{"Name": "nofile", "Soft": OPEN_FILES, "Hard": OPEN_FILES}],
-            "Tmpfs": _FULL_TMPFS,
+            "Tmpfs": {FULL_FOLDER: "size=4k"},
             "RestartPolicy": {"Name": "no"},
         },
     }

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, NotRequired
 
@@ -62,7 +61,6 @@ class HelperSpec:
     sees_control_groups: bool = False  # from a namespace of its own, version 2 lets no process move to another group
     sees_processes_of: str = ""  # the container whose process namespace it enters
     shell_image: str = ""  # another image than the helper's, whose shell runs the command
-    tmpfs: Mapping[str, str] | None = None  # the options of each, by its path
 
 
 def build_labels(lab: DockerLab, injection: str, seconds: float, *, held: bool = True) -> dict[str, str]:
@@ -95,8 +93,6 @@ def _build_container_config(spec: HelperSpec, labels: dict[str, str]) -> dict[st
         host["CgroupnsMode"] = "host"
     if spec.sees_processes_of:
         host["PidMode"] = f"container:{spec.sees_processes_of}"
-    if spec.tmpfs:
-        host["Tmpfs"] = dict(spec.tmpfs)
     config = {"HostConfig": host, "Labels": labels, "StopSignal": "SIGTERM"}
     return {**config, "Entrypoint": ["/bin/sh", "-c"]} if spec.shell_image else config
 

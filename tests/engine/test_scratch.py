@@ -1,0 +1,76 @@
+"""Test a scratch lab on a real engine, with shell scripts for servers: its faults, its renewal and its removal."""
+
+from __future__ import annotations
+
+import io
+import tarfile
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from console.faults.kind import Order
+from console.faults.platform import load_platform
+from console.faults.scratch import lifecycle
+from console.faults.scratch.evidence import read_ruined_logs
+from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.record import read_record
+from console.model.scratch import ScratchSpec
+from console.session import scratch_labs
+from console.settings import Settings
+
+from . import images
+from .conftest import ENGINE_URL, explain_no_standins
+from .test_last_words import run_docker
+
+pytestmark = pytest.mark.thorough
+
+SERVER = b"""#!/bin/sh
+cd "$DATA"; [ -d snap ] || { mkdir snap raft-engine; seq 5000 >raft-engine/1.raftlog; }
+seq 5000 | cmp -s - raft-engine/1.raftlog || echo the log is damaged
+exec sleep 600"""
+
+
+@pytest.fixture
+def image(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    if reason := explain_no_standins():
+        pytest.skip(reason)
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        tree = images._Tree(tar)
+        tree.add_shell()
+        for program in ("pd-server", "tikv-server"):
+            tree.add_content(program, SERVER, 0o755)
+    name = f"chaos-console-test-scratch-{uuid.uuid4().hex[:8]}"
+    run_docker("import", "-", name, given=packed.getvalue())
+    for variable, value in (("PD_IMAGE", name), ("TIKV_IMAGE", name), ("DOCKER_HOST", ENGINE_URL)):
+        monkeypatch.setenv(variable, value)
+    yield name
+    run_docker("rmi", name)  # It fails while a container is left.
+
+
+async def be_ready(*_: object) -> None:
+    """The scripts have no ports."""
+
+
+async def test_a_store_is_ruined_in_each_way_and_nothing_remains(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
+    record = await scratch_labs.start_lab(lifecycle.ScratchRequest(ScratchSpec(1), "docker"), print, 60)
+    lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
+    try:
+        volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
+        for kind in RUINING_KINDS:
+            store = (await lab.list_instances())[-1]
+            undo = await kind.plan(lab, store, Order("test", {"seconds": 0.1, "table": 0}, 60))
+            await kind.apply(lab, undo)
+            effect = await kind.check_effect(lab, undo)
+        assert "64 bytes of raft-engine/1.raftlog" in effect
+        await kind.revert(lab, undo)
+        fresh = read_record(record.name)
+        assert "the log is damaged" in read_ruined_logs(fresh)["tikv0"]
+        assert {c.id for c in await lab.list_instances()} == set(fresh.instances) - set(record.instances)
+    finally:
+        await lab.disconnect()
+        await scratch_labs.remove_lab(record.name)
+    assert volume not in run_docker("volume", "ls")
+    assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
