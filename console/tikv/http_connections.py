@@ -12,10 +12,9 @@ import contextlib
 import importlib
 import os
 import ssl
-import sys
 import threading
 from collections.abc import AsyncIterator, Mapping
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from console.boundary import http_body
@@ -28,26 +27,33 @@ if TYPE_CHECKING:
 
 MAX_CONNECTIONS = 16  # to one server
 IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
-_TRUST_VARIABLE = "SSL_CERT_FILE"
+_LOADING = threading.Lock()
 
 
+@cache
 def load_http_client() -> None:
-    """Import aiohttp without the system's certificates, whose reading would take most of that time.
+    """Import aiohttp without reading the system's certificates, which would take most of that time.
 
-    The console hands a context of its own to every request with TLS. The variable that hides the certificates would
-    reach other threads too, so beside any the import is left to the first request.
+    aiohttp reads them twice for its default contexts. Those are never used, since the console hands a context of its
+    own to every request with TLS. Other threads still get the certificates meanwhile.
     """
-    if "aiohttp" in sys.modules or threading.active_count() > 1:
-        return
-    former = os.environ.get(_TRUST_VARIABLE)
-    os.environ[_TRUST_VARIABLE] = os.devnull
+    with _LOADING:
+        _import_without_certificates()
+
+
+def _import_without_certificates() -> None:
+    importer = threading.current_thread()
+    read_certificates = ssl.SSLContext.set_default_verify_paths
+
+    def read_for_others(context: ssl.SSLContext) -> None:
+        if threading.current_thread() is not importer:
+            read_certificates(context)
+
+    ssl.SSLContext.set_default_verify_paths = read_for_others  # type: ignore[method-assign,assignment]
     try:
         importlib.import_module("aiohttp")
     finally:
-        if former is None:
-            del os.environ[_TRUST_VARIABLE]
-        else:
-            os.environ[_TRUST_VARIABLE] = former
+        ssl.SSLContext.set_default_verify_paths = read_certificates  # type: ignore[method-assign]
 
 
 class HttpError(Exception):
@@ -111,6 +117,7 @@ class HttpConnections:
             body: Sent as JSON unless None.
             name: The name that the server's certificate must have.
         """
+        load_http_client()
         import aiohttp
 
         context = self._tls.get_context(url)
