@@ -125,7 +125,8 @@ def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False
 def _explain_components(
     names: tuple[str, ...], incident: Incident, cluster: Cluster, blind: bool
 ) -> tuple[Hypothesis, ...]:
-    if incident.facts:
+    # Of several components that failed together, one may have no fact of its own.
+    if any(finding.fault for finding in list_findings(incident, names[0])):
         ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
         is_open_to_change = is_stop_unsettled(incident, cluster.t)
     else:

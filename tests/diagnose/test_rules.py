@@ -9,10 +9,12 @@ from hypothesis import strategies as st
 from console.detect.symptoms import Witness
 from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.diagnose.rules import REASSURING_CLUES, score_signature
+from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster_level import Level, judge_level
 from console.model.component import Role
+from console.model.incident import Finding, Incident, Vantage
+from console.model.vocabulary import FaultWord, Symptom
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event
 
 SIGNATURES = list(load_signatures().values())
@@ -184,3 +186,12 @@ def test_leadership_that_goes_back_is_the_end_of_its_transfer_and_no_second_one(
     (judged,) = watch.judged
     assert (judged.diagnosis.fault, judged.diagnosis.component) == ("leader-transfer", "pd0")
     assert judged.diagnosis.confidence > 0.9
+
+
+def test_a_component_without_a_fact_is_explained_beside_one_that_has_one() -> None:
+    """It happens when all servers of a lab are replaced while an incident of one is open."""
+    death = Finding(Vantage.DOCKER, Symptom.EXITED, "tikv0", 1.0, 1.0, "exited", fault=FaultWord.KILL)
+    refusal = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 1.0, 1.0, "refused")
+    incident = Incident("i1", 1.0, 1.0, (death, refusal), ("tikv0", "tikv1"))
+    hypotheses = rank_hypotheses(incident, start_pipeline().cluster)
+    assert {"tikv0", "tikv1"} <= {hypothesis.component for hypothesis in hypotheses}
