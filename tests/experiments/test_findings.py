@@ -1,0 +1,45 @@
+"""Test the experiments that describe a scratch lab, as far as that needs no real TiKV."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import yaml
+
+from console.cli.experiment_files import load_experiment
+from console.cli.main import run
+from console.experiments import library
+from console.experiments.parser import parse_document
+from console.experiments.validation import add_lab, check_experiment
+from console.model.scratch import ScratchSpec
+
+FINDINGS = [path.stem for path in library.list_finding_files() if not path.stem.endswith("-control")]
+MANUAL = Path(__file__).parents[2] / "docs" / "findings.md"
+
+
+@pytest.mark.parametrize("name", FINDINGS)
+def test_a_finding_has_a_control_and_a_row(name: str) -> None:
+    """The control differs in the fault or in the lab, never in both, and is judged alike."""
+    finding = load_experiment(name)
+    control = load_experiment(f"{name}-control")
+    methods = [[replace(step, path="") for step in each.method] for each in (finding, control)]
+    assert (methods[0] == methods[1]) != (finding.lab == control.lab)
+    assert (finding.criteria, finding.duration_s) == (control.criteria, control.duration_s)
+    assert f"experiment run {name}`" in MANUAL.read_text()
+
+
+@pytest.mark.parametrize(("option", "code"), [("--sim", 2), ("--project=shop", 2), ("--read-only", 3)])
+def test_a_run_with_its_own_lab_takes_no_other_cluster(
+    option: str, code: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("console.cli.experiment_files._list_complaints", lambda *_: [])  # It starts a process.
+    assert run(["experiment", "run", FINDINGS[0], option]) == code
+    assert "scratch lab" in capsys.readouterr().err
+
+
+def test_an_archived_file_describes_the_lab_of_its_run() -> None:
+    spec = ScratchSpec(4, "v8.5.7", ("pd:lease=3",))
+    text = yaml.safe_dump(add_lab(load_experiment("domain-n-1").raw, spec))
+    assert check_experiment(parse_document(text.encode(), "experiment.yaml")).lab == spec
