@@ -173,8 +173,8 @@ def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Clust
         return cluster
     running = {name for name, instance in cluster.instances.items() if instance.state == "running"}
     gone = {name for name, pd in unlisted.items() if is_leaving(pd) or name not in running}
-    # Only an instance can show symptoms after its store has left, and a new store may take the name.
-    departed = (gone | (cluster.departed - described.keys())) & cluster.instances.keys()
+    earlier = cluster.departed - described.keys()  # A new store may take the name.
+    departed = gone | set(sorted(earlier)[: caps.MAX_STORES])
     stores = {name: store for name, store in cluster.stores.items() if name not in gone}
     return replace(cluster, stores=stores, departed=frozenset(departed))
 

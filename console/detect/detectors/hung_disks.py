@@ -12,7 +12,6 @@ from .metrics import FRESH_SCRAPE_S
 
 MAX_SCRAPE_GAP_S = 8.0  # two scrapes that are further apart may have a pause of the whole process between them
 MIN_RISING_SCORE = 2  # a healthy store has a slow score of 1
-MIN_SIGNS = 2
 MIN_BEHIND_S = 8.0  # PD's leader writes every 3 s, and a member that is cut off gives up its leader within 6 s
 
 
@@ -41,18 +40,15 @@ class HungDiskDetector(Detector):
         score = metrics.values.get("slow_score", 0.0)
         is_score_rising = score >= max(MIN_RISING_SCORE, self._scores.get(name, 0.0))
         self._scores[name] = score
-        if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n"):
+        # Only from 8.5.7 on does a store test its disk every second. One that is cut off appends nothing either.
+        if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n") != 0:
             self._clear_store(name, metrics.at - metrics.seconds / 2, ledger)
             return
         has_run = name in self._still_since or metrics.seconds <= MAX_SCRAPE_GAP_S
         since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
-        # A store that finishes no write may be idle. Each of these says that it has something to write.
-        signs = (
-            "probe_n" in metrics.rates,  # from 8.5.7 on it tests its disk every second, unless that is turned off
-            is_score_rising,
-            any(store.metrics.rates.get("append_n") for store in cluster.stores.values() if store.metrics),
-        )
-        if has_run and sum(signs) >= MIN_SIGNS:
+        # Those tests can be turned off, so an idle store would look the same.
+        is_cluster_writing = any(s.metrics.rates.get("append_n") for s in cluster.stores.values() if s.metrics)
+        if has_run and (is_score_rising or is_cluster_writing):
             ledger.report(Symptom.DISK_HANGS, name, since, is_extreme=True)
 
     def _clear_store(self, name: str, t: float, ledger: Ledger) -> None:
