@@ -1,0 +1,70 @@
+"""Test that the manual can be followed: its index has every page, its links lead somewhere, and its commands work."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+import pytest
+
+from console.cli.main import cli
+from tests.pages import DOCS_FOLDER
+
+ROOT = DOCS_FOLDER.parent
+PAGES = sorted([*DOCS_FOLDER.rglob("*.md"), *ROOT.glob("*.md")])
+FIRST_PAGES = ("install.md", "first-fault.md")
+LINK = re.compile(r"\]\((?!\w+://)([^)#\s]*)(?:#([^)]*))?\)")
+BLOCK = re.compile(r"```\w*\n(.*?)```", re.DOTALL)
+
+
+def list_anchors(page: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.*)", page.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+def list_commands(page: Path) -> Iterator[list[str]]:
+    """Yield the words behind `chaos-console` in each line of the page's blocks. A wide gap begins a remark."""
+    for block in BLOCK.findall(page.read_text()):
+        for line in block.splitlines():
+            if line.startswith("chaos-console "):
+                yield shlex.split(line.split("  ")[0], comments=True)[1:]
+
+
+def test_the_index_leads_to_every_page() -> None:
+    linked = {(DOCS_FOLDER / path).resolve() for path, _ in LINK.findall((DOCS_FOLDER / "index.md").read_text())}
+    assert set(DOCS_FOLDER.rglob("*.md")) - linked == {DOCS_FOLDER / "index.md"}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
+    for path, anchor in LINK.findall(BLOCK.sub("", page.read_text())):
+        target = page.parent / path if path else page
+        assert target.exists(), path
+        assert not anchor or anchor in list_anchors(target), f"{path}#{anchor}"
+
+
+def test_every_option_in_the_manuals_commands_exists() -> None:
+    for words in (words for page in PAGES for words in list_commands(page)):
+        command = cli.get_command(click.Context(cli), words[0]) or cli.get_command(click.Context(cli), "run")
+        for word in words[1:]:
+            if isinstance(command, click.Group):
+                command = command.get_command(click.Context(command), word) or command
+        known = {name for param in command.params for name in (*param.opts, *param.secondary_opts)}
+        assert {word.partition("=")[0] for word in words if word.startswith("--")} <= known, words
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "words",
+    [words for name in FIRST_PAGES for words in list_commands(DOCS_FOLDER / name) if words != ["--sim"]],
+    ids=" ".join,
+)
+def test_the_commands_of_the_first_pages_work(words: list[str]) -> None:
+    """The command that opens the screen needs a terminal, and is left to the tests of the screen."""
+    done = subprocess.run([sys.executable, "-m", "console", *words], capture_output=True, text=True, cwd=ROOT)
+    assert (done.returncode, bool(done.stdout)) == (0, True), done.stderr
