@@ -43,7 +43,8 @@ NO_ORACLE = "none"
 # The faults that move leaders or regions, or hold messages back. None fills a disk or changes data.
 EXPLORED_KINDS = (
     "kill", "stop", "pause", "restart", "partition", "isolate-peers", "isolate-pd", "one-way", "cut-between",
-    "flapping", "loss", "latency", "eviction", "leader-transfer", "shuffle-leader", "shuffle-region", "random-merge",
+    "flapping", "loss", "latency", "eviction", "leader-transfer", "disk-hang", "long-absence", "scale-out",
+    "shuffle-leader", "shuffle-region", "random-merge",
 )  # fmt: skip
 
 
