@@ -49,8 +49,8 @@ FAULTS_INTRODUCTION = """# Faults
 A fault lasts 300 s and works on every server, unless its entry says otherwise. `chaos-console faults` shows
 which kinds work on your engine and kernel, and why the others do not. [Commands](commands.md#targets) explains targets.
 
-The preview (`inject --dry-run`) says when a value will have no effect, and offers a better one. That is an estimate,
-and needs the statistics of a Docker engine.
+The preview (`inject --dry-run`) warns if a parameter's value will have no effect, and offers a better value. The warning
+is an estimate, and needs the statistics of a Docker engine.
 """
 FAULTS_REQUIREMENTS = """## Requirements
 
@@ -60,11 +60,12 @@ FAULTS_REQUIREMENTS = """## Requirements
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.
 - `duplicate` and `corrupt` need netem.
-- `disk-hang` needs strace, in the helper image or on the host. It holds syncs and no plain write, and slows every
-  other system call.
+- `disk-hang` needs strace, in the helper image or on the host. It holds up the server's syncs but not its plain
+  writes, and slows every other system call.
 - `long-absence` changes the other stores through their status ports. It needs writes: an idle region gets no snapshot.
 - `scale-out` is refused while PD has a tombstone, with encryption at rest, and in Docker with TLS or several engines.
-  In Docker the new store is a helper: the console shows it as PD reports it, and no cut parts it from another store.
+  In Docker the new store runs in a helper container: the console shows it as PD reports it, and cannot cut it off
+  from another store.
 - `cpu-stress` and `disk-slow` are refused on a rootless engine, and on Podman under systemd.
 """
 
