@@ -71,9 +71,10 @@ async def run_temporary_lab(request: ScratchRequest, tell: ProgressListener) -> 
 
 
 async def _build_first(record: ScratchRecord, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+    write_record(record)  # Only a lab that has a record is ever removed.
     await _audit("scratch-up", record.name, platform=record.platform, programs=record.programs, **asdict(record.spec))
     async with lock_lab(record.name):
-        return await lifecycle.build_lab(write_record(record), tell, timeout_s)
+        return await lifecycle.build_lab(record, tell, timeout_s)
 
 
 async def remove_lab(name: str) -> list[str]:
