@@ -228,7 +228,7 @@ async def _execute_in_own_labs(
     done: list[Run] = []
     for _ in range(repeat):
         async with open_own_lab(request, options) as on_lab:
-            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results)
+            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results, done)
         done += ended
         if refusal_message or ended[-1].exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
             return done, refusal_message
@@ -236,9 +236,18 @@ async def _execute_in_own_labs(
 
 
 async def _execute_runs(
-    options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
+    options: Options,
+    chosen_experiment: Experiment,
+    repeat: int,
+    quiet: bool,
+    results: Results,
+    earlier: Sequence[Run] = (),
 ) -> tuple[list[Run], str]:
-    """Return the runs, and why the next one was refused; that message is empty if none was. Raises CommandError."""
+    """Return the runs, and why the next one was refused; that message is empty if none was. Raises CommandError.
+
+    Args:
+        earlier: The runs of the same series in other sessions.
+    """
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
     session = await start_session(options)
@@ -264,7 +273,7 @@ async def _execute_runs(
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
                 await audit_refusal(session, chosen_experiment, refusal)
                 return done, f"{refusal.code}: {refusal.reason}"
-            first_id = done[0].id if done else ""
+            first_id = next((run.id for run in (*earlier, *done)), "")
             ended = await run_experiment(
                 session, chosen_experiment, options.home, db, print_step, seen=note_state, repeats=first_id
             )
