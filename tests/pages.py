@@ -49,8 +49,8 @@ FAULTS_INTRODUCTION = """# Faults
 A fault lasts 300 s and works on every server, unless its entry says otherwise. `chaos-console faults` shows
 which kinds work on your engine and kernel, and why the others do not. [Commands](commands.md#targets) explains targets.
 
-The preview (`inject --dry-run`) warns if a parameter's value will have no effect, and offers a better value. The warning
-is an estimate, and needs the statistics of a Docker engine.
+The preview (`inject --dry-run`) warns if a parameter's value will have no effect, and offers a better value.
+The warning is an estimate, and needs the statistics of a Docker engine.
 """
 FAULTS_REQUIREMENTS = """## Requirements
 
