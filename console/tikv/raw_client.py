@@ -259,7 +259,11 @@ class RawClient:
 
     async def _exchange(self, channel: Channel, method: str, request: Any) -> Any:
         reply = _RAW_MESSAGES[f"{method}Answer"]
-        return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply)(request)
+        try:
+            return await UnaryUnaryMethod(channel, f"/tikvpb.Tikv/{method}", type(request), reply)(request)
+        finally:
+            if not any(channel is kept for _, kept in self._channels.values()):
+                channel.close()  # Another request has given it up meanwhile, and this one may have connected it again.
 
     async def connect(self, store: int) -> tuple[str, Channel]:
         """Return a store's name and an open connection. Raises PlatformError, and nothing was sent then."""
