@@ -31,8 +31,9 @@ def list_commands(page: Path) -> Iterator[list[str]]:
     """Yield the words behind `chaos-console` in each line of the page's blocks. A wide gap begins a remark."""
     for block in BLOCK.findall(page.read_text()):
         for line in block.splitlines():
-            if line.startswith("chaos-console "):
-                yield shlex.split(line.split("  ")[0], comments=True)[1:]
+            words = shlex.split(line.split("  ")[0], comments=True) if line.startswith("chaos-console ") else []
+            if words[1:]:
+                yield words[1:]
 
 
 def test_the_index_leads_to_every_page() -> None:
