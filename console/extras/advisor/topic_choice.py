@@ -138,6 +138,8 @@ def _hold_against_manual(question: Question, matches: Sequence[Match], *, may_gu
 
 
 def _name_question(match: Match, detail: str) -> str:
+    if detail == NAMED_KEY:  # The example names some other key.
+        return ""
     answer = manual_lookup.find_answer(detail) if match.topic == QUOTED_TOPIC else None
     return match.example if answer is None else answer.title
 
