@@ -82,7 +82,7 @@ class ScratchSpec:
     @property
     def tag(self) -> str:
         """The version as images and TiUP spell it; empty without one."""
-        return f"v{self.version}" if self.version[:1].isdigit() else self.version
+        return self.version if self.version in ("", "nightly") else "v" + self.version.removeprefix("v")
 
     def check(self) -> None:
         """Raise ScratchSpecError unless a lab can be made of this."""
