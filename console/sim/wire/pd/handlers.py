@@ -236,6 +236,14 @@ def answer_middleware(q: PdCall) -> WireAnswer:
     return answer_pretty({**_MIDDLEWARE_CONFIG, "rate-limit": rate})
 
 
+def answer_resolved_timestamp(call: PdCall) -> WireAnswer:
+    """Answer with the timestamp below which no store has an open transaction."""
+    resolved = call.world.pd.timestamps.find_resolved()
+    return answer_pretty(
+        {"is_real_time": True, "min_resolved_ts": resolved, "persist_interval": "1s", "stores_min_resolved_ts": None}
+    )
+
+
 def build_fixed_route(value: Any) -> PdRoute:
     """Build a handler that always gives the same answer."""
     return lambda _q: answer_pretty(value)

@@ -46,7 +46,7 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
         ),
     ),
     ("GET", r"/cluster/status", at.answer_cluster_status),
-    ("GET", r"/min-resolved-ts", lambda q: answer_pretty({"min_resolved_ts": q.world.pd.timestamps.find_resolved()})),
+    ("GET", r"/min-resolved-ts", at.answer_resolved_timestamp),
     ("GET", r"/regions", at_regions.answer_all_regions),
     ("GET", r"/regions/count", lambda q: answer_pretty({"count": len(q.world.raft.regions), "regions": None})),
     ("GET", r"/regions/key", at_regions.answer_key_range),
@@ -93,13 +93,6 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("POST", r"/config/rule", placement.set_rule),
     ("GET", r"/config/rule/([^/]+)/([^/]+)", placement.answer_rule),
     ("DELETE", r"/config/rule/([^/]+)/([^/]+)", placement.delete_rule),
-    (
-        "GET",
-        r"/min-resolved-ts",
-        at.build_fixed_route(
-            {"is_real_time": True, "min_resolved_ts": 0, "persist_interval": "1s", "stores_min_resolved_ts": None}
-        ),
-    ),
     ("GET", r"/labels", at.build_fixed_route(None)),
     (
         "GET",
