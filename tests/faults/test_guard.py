@@ -242,7 +242,8 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
         s = build_situation(kind, tuple(sorted(targets)), live=tuple(injected), limit=limit)
         for service in down:
             s = change_container(s, service, running=False, state="exited")
-        if find_refusal(s) is not None or s.fault.one_by_one:  # such a fault takes its targets in turn, one at a time
+        # One kind takes its targets in turn, one at a time, and the other counts as no target.
+        if find_refusal(s) is not None or s.fault.one_by_one or s.fault.is_background:
             continue
         injected += [build_live_injection(t.service) for t in s.targets]
         down |= {t.service for t in s.targets} if s.fault.takes_away else set()

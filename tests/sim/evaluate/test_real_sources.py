@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster import Cluster
+from console.model.cluster import REGION_LIST_KIND, Cluster
 from console.model.observation import CONSOLE, LAB, Observation, Reach
 from console.observe.record import read_record
 from console.session.factory import open_session
@@ -26,6 +26,7 @@ TARGET, DEADLINE_S = "tikv1", 120
 MIN_HEARD_S = 20  # by then every question has been asked
 KERNEL_FIELDS = {"path_ms", "resent"}  # not every system measures them
 ROUND_FIELDS_OF_A_STALL = {"stalled", "waited_s"}  # only a round with an open read has them
+UNCOMPARED_KINDS = ("tcp", REGION_LIST_KIND)  # the list of regions is for the map, and no detector reads it
 Shapes = dict[tuple[str, str], set[str]]
 
 
@@ -34,7 +35,12 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
     shapes: Shapes = defaultdict(set)
     for obs in stream:
         data = obs.data[0] if isinstance(obs.data, list) and obs.data else obs.data
-        if obs.src not in (CONSOLE, LAB) and isinstance(data, dict) and "error" not in data and obs.kind != "tcp":
+        if (
+            obs.src not in (CONSOLE, LAB)
+            and isinstance(data, dict)
+            and "error" not in data
+            and obs.kind not in UNCOMPARED_KINDS
+        ):
             kind = "stats" if obs.kind.startswith("stats/") else obs.kind
             fields = set() if kind == "metrics" else set(data) - KERNEL_FIELDS  # series appear with their first event
             if obs.kind == "round":
