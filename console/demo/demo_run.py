@@ -112,8 +112,8 @@ def _judge_criteria(
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
     components = session.components
-    timer = session.timing.timer
-    diagnosis = session.diagnoser.run
+    timer = session.timing.fault_timer
+    diagnosis = session.diagnoser.find_run(timer.incident) if timer is not None else None
     reverts = ended.reverts
     view = session.view()
     zero = timer.zero if timer is not None else 0.0

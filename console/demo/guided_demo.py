@@ -435,8 +435,8 @@ class GuidedDemo:
         return results
 
     async def _show_report(self, part: ScriptChapter) -> None:
-        timer = self._session.view().timer
-        run = self._session.diagnoser.run
+        timer = self._session.timing.fault_timer
+        run = self._session.diagnoser.find_run(timer.incident) if timer is not None else None
         if timer is not None:
             outcome = build_outcome(timer, self._session.view())
             self._stage.show_caption(captions.build_summary(outcome, run.verdict if run else "", self._refused))

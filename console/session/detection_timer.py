@@ -15,7 +15,7 @@ from console.model.fault import Injection
 from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
-from console.model.vocabulary import find_answer_word, is_correct_diagnosis
+from console.model.vocabulary import Symptom, find_answer_word, is_correct_diagnosis
 
 from .game_master import HIDDEN_NAME
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident, list_affected_components
@@ -36,6 +36,11 @@ class DetectionTiming:
     def timer(self) -> Timer | None:
         """The newest timer."""
         return self.timers[-1] if self.timers else None
+
+    @property
+    def fault_timer(self) -> Timer | None:
+        """The timer of the newest injection; without any injection, the newest timer."""
+        return next((timer for timer in reversed(self.timers) if timer.injection), self.timer)
 
     def record_beginning(self, injection: str, t: float) -> None:
         """Record when another process injected a fault; 0 if that was before the session."""
@@ -73,7 +78,8 @@ class DetectionTiming:
         explained = {timer.incident for timer in timers.values()}
         for each in judged:
             incident = each.incident
-            if incident.sure and incident.id not in explained and not self._may_be_effect(incident, started):
+            is_explained = incident.id in explained or _is_aftermath(incident) or self._may_be_effect(incident, started)
+            if incident.sure and not is_explained:
                 timer = known.get(incident.id) or Timer("", incident.began, before=incident.opened <= STARTUP_S)
                 timers[incident.id] = _follow_incident(
                     replace(timer, title=UNANNOUNCED_PREFIX + incident.component), each
@@ -110,6 +116,11 @@ class DetectionTiming:
             if zero - ONSET_TOLERANCE_S <= incident.began <= end + CLOCK_TOLERANCE_S and not is_elsewhere:
                 return True
         return False
+
+
+def _is_aftermath(incident: Incident) -> bool:
+    """Return whether a store only catches up after an absence. That absence has the timer."""
+    return {finding.symptom for finding in incident.findings} == {Symptom.SNAPSHOTS_NEEDED}
 
 
 def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = "") -> Timer:

@@ -142,8 +142,14 @@ class Diagnoser:
         if run.incident == judged.incident.id and run.diagnosis != judged.diagnosis:
             self._set_run(replace(run, diagnosis=judged.diagnosis, text=judged.diagnosis.narrative))
 
+    def find_run(self, incident: str) -> DiagnosisRun | None:
+        """Return the newest run about an incident."""
+        return next((run for run in (self._run, *self.earlier) if run is not None and run.incident == incident), None)
+
     def set_verdict(self, incident: str, verdict: str) -> None:
-        """Add to the answer how it compares with the injected fault."""
+        """Add to the newest answer about an incident how it compares with the injected fault."""
+        newest = self.find_run(incident)
+        self._earlier = [replace(run, verdict=verdict) if run is newest else run for run in self._earlier]
         if self._run is not None and self._run.incident == incident and self._run.verdict != verdict:
             self._set_run(replace(self._run, verdict=verdict))
 

@@ -299,9 +299,8 @@ class Operations:
             text, tone = score_injection(injection, result, self._components.pipeline.judged)
             if text:
                 self._tell(Noted(self._now(), "diagnosis", text, tone))
-        run = self._diagnoser.run
         timer = self._timing.timer
-        if run is None or run.diagnosis is None or timer is None:
+        if timer is None:
             return
         incident = timer.incident
         zero = timer.zero
@@ -309,7 +308,8 @@ class Operations:
         if injection is not None and injection.called is not None:
             own = find_judged_incident(injection, injection.called, self._components.pipeline.judged)
             incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
-        if run.incident == incident:
+        run = self._diagnoser.find_run(incident)
+        if run is not None and run.diagnosis is not None:
             self._diagnoser.set_verdict(incident, describe_verdict(run.diagnosis, result, zero))
 
     # -- lever and load ---------------------------------------------------------------------------------------------

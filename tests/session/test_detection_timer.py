@@ -178,6 +178,17 @@ def test_an_unannounced_incident_after_the_revert_takes_the_timer(was_detected: 
     assert timer is not None
     assert (timer.title, timer.zero, timer.running, timer.reverted) == ("seen: tikv1", 60.0, True, None)
     assert (timer.first_token, timer.diagnosed) == (None, 61.0)
+    assert timing.fault_timer.title == "kill tikv1"
+
+
+def test_the_snapshots_after_an_absence_get_no_timer_of_their_own() -> None:
+    timing = DetectionTiming()
+    absence = build_incident(10.1, over=25.0, docker=10.2)
+    snapshots = Finding(Vantage.PROBE, Symptom.SNAPSHOTS_NEEDED, "tikv1", 25.0, 27.0, "text")
+    timing.record_removal("x1", 20.0)
+    reverted = [replace(build_injection(), state=InjectionState.REVERTED)]
+    update(timing, reverted, [absence, replace_findings(build_incident(25.0, id_="i2"), snapshots)], None)
+    assert [timer.title for timer in timing.timers] == ["kill tikv1"]
 
 
 def test_a_live_injection_keeps_the_timer() -> None:
