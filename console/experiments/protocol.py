@@ -385,7 +385,8 @@ class Execution:
         self.state.reverts = await self._context.revert(f"the experiment's step {step.name!r}", step.reverted_kind)
         for revert in self.state.reverts:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
-        self._add_mark("reverted", f"{step.name}: {self.state.rollback.value}")
+        name = f"{step.name} ({step.reverted_kind})" if step.reverted_kind else step.name
+        self._add_mark("reverted", f"{name}: {self.state.rollback.value}")
         reverted = self.state.rollback is Outcome.COMPLETE
         return reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
 
@@ -444,6 +445,11 @@ class Execution:
         self.state.reverts = await self._context.revert(reason)
         return True
 
+    def _describe_open_incidents(self) -> list[str]:
+        """Return the diagnosis of each open incident: the cause may be none of the run's faults."""
+        found = (self._context.find_diagnosis(i.id) for i in self._context.list_incidents() if i.ended is None)
+        return [f"the diagnosis is {fault} of {component}" for fault, component, _ in filter(None, found)]
+
     async def _recover(self) -> None:
         """Wait until the steady state has held for some samples.
 
@@ -470,6 +476,8 @@ class Execution:
             if self._stop.is_set() or self._context.now() > end:
                 break
         state.steady_after = state.recovered is not None
+        if state.unsteady_after:
+            state.unsteady_after += self._describe_open_incidents()
         sentence = "; ".join(state.unsteady_after) or "steady state is back"
         self._add_mark("recovered" if state.steady_after else "not recovered", sentence)
         if experiment.canary and experiment.breaks and not state.unchecked:

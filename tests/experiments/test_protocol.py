@@ -190,6 +190,12 @@ async def test_confirmed() -> None:
     assert "injected" in picture
 
 
+async def test_a_cluster_that_stays_ill_is_rejected_with_its_diagnosis() -> None:
+    run = await run_experiment(FakeWorld(sick_after=True), build_experiment(success_criteria=["throughput >= 50%"]))
+    assert run.status is Status.REJECTED
+    assert run.why.endswith("an incident is open: tikv1; the diagnosis is kill of tikv1")
+
+
 async def test_a_fresh_lab_is_no_recovery() -> None:
     """It has no load, and nothing of the cluster that the fault has met."""
     usual = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
