@@ -251,6 +251,18 @@ async def test_nothing_is_injected_into_what_is_not_steady() -> None:
     assert world.calls == []
 
 
+@pytest.mark.parametrize(("is_sure", "status"), [(False, Status.CONFIRMED), (True, Status.FAILED)])
+async def test_the_baseline_waits_only_for_an_incident_that_is_not_sure(is_sure: bool, status: Status) -> None:
+    class DoubtedWorld(FakeWorld):
+        def list_incidents(self) -> Sequence[Incident]:
+            silence = Finding(Vantage.PROBE, Symptom.SILENT, "tikv0", 0.0, 0.0, "silent")
+            early = Incident("i0", 0.0, 0.0, (silence,), ("tikv0",), sure=is_sure)
+            return [early] if self.t < 30 else super().list_incidents()
+
+    run = await run_experiment(DoubtedWorld())
+    assert run.status is status, run.why
+
+
 async def test_a_client_elsewhere_is_no_reason_to_refuse_a_run() -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=False)
     run = await run_experiment(world)
