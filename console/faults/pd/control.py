@@ -166,7 +166,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
     async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> InstanceUndo:
-        if self._scheduler in await list_schedulers(lab):
+        if await _is_running(lab, self._scheduler):
             raise PlatformError(f"PD runs {self._scheduler} already")
         return build_undo(target)
 
@@ -174,7 +174,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         await pd_admin.ask(lab, "POST", "/schedulers", {"name": self._scheduler})
 
     async def check_effect(self, lab: Lab, undo: InstanceUndo) -> str:
-        if self._scheduler not in await list_schedulers(lab):
+        if not await _is_running(lab, self._scheduler):
             raise NoEffectError(f"PD does not list {self._scheduler}")
         return f"PD runs {self._scheduler}"
 
@@ -182,11 +182,11 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         return await find_lost_effect(self, lab, undo)
 
     async def revert(self, lab: Lab, undo: InstanceUndo) -> None:
-        if self._scheduler in await list_schedulers(lab):
+        if await _is_running(lab, self._scheduler):
             await _remove_scheduler(lab, self._scheduler)
 
     async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
-        removed = self._scheduler not in await list_schedulers(lab)
+        removed = not await _is_running(lab, self._scheduler)
         return [Check(removed, f"PD {'no longer' if removed else 'still'} runs {self._scheduler}", final=removed)]
 
     def describe_revert(self, undo: InstanceUndo) -> str:
@@ -209,9 +209,24 @@ async def list_schedulers(lab: Lab) -> list[str]:
     return names if isinstance(names, list) else []
 
 
+async def _is_running(lab: Lab, scheduler: str) -> bool:
+    """Return whether PD runs a scheduler. Raises PlatformError, also if PD has stored it and not started it yet.
+
+    A new leader answers before it has started its schedulers, so its list alone does not prove that one is gone.
+    """
+    if scheduler in await list_schedulers(lab):
+        return True
+    schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
+    stored = schedule.get("schedulers-v2") if isinstance(schedule, dict) else None
+    for entry in stored if isinstance(stored, list) else ():
+        if isinstance(entry, dict) and f"{entry.get('type')}-scheduler" == scheduler and not entry.get("disable"):
+            raise PlatformError(f"PD has stored {scheduler} and has not started it yet", away=True)
+    return False
+
+
 async def list_evicted_stores(lab: Lab) -> set[int]:
     """Return the stores whose leaders are being evicted, from the scheduler's own list; empty where it does not run."""
-    if _EVICT_SCHEDULER not in await list_schedulers(lab):
+    if not await _is_running(lab, _EVICT_SCHEDULER):
         return set()
     try:
         config = await pd_admin.ask(lab, "GET", f"/scheduler-config/{_EVICT_SCHEDULER}/list")
