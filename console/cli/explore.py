@@ -145,7 +145,7 @@ def _print_result(seed: int, result: ExplorationResult, saved: str | None, archi
         click.echo(f"fewer faults may be enough; {clean_line(result.shrinking_ended, 500)}")
     if saved:
         click.echo(f"repeat it: chaos-console experiment run {saved}")
-    if archive:
+    if archive and result.exit_code == ExitCode.CHECK_FAILED:  # else a fault that remained may be the cause
         click.echo(f"for TiKV's maintainers: {archive}")
 
 

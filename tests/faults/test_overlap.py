@@ -24,3 +24,23 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
             assert set(schedulers) == before
 
     run_in_virtual_time(play())
+
+
+def test_a_scheduler_that_a_new_leader_has_not_started_yet_is_removed_all_the_same() -> None:
+    async def play() -> None:
+        async with open_virtual_session(1) as session:
+            pd = get_world_lab(session).world.pd
+            name = "shuffle-region-scheduler"
+            await asyncio.sleep(5)
+            done = await session.operations.inject(InjectionRequest("shuffle-region", "pd-leader"))
+            assert not isinstance(done, Refusal), done
+            stored = pd.config.parts["schedule"]["schedulers-v2"] = [{"type": "shuffle-region", "disable": False}]
+            scheduler = pd.schedule.schedulers.pop(name)
+            reverting = asyncio.create_task(session.operations.revert_all("kill switch"))
+            await asyncio.sleep(4)
+            pd.schedule.schedulers[name] = scheduler
+            stored.clear()  # A real PD does that with the removal.
+            assert [revert.outcome for revert in await reverting] == [Outcome.COMPLETE]
+            assert name not in pd.schedule.schedulers
+
+    run_in_virtual_time(play())
