@@ -76,7 +76,7 @@ class DemoSession:
     @property
     def diagnoser(self) -> Any:
         run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 11.0, diagnosis=self.diagnosis, error="no answer")
-        return SimpleNamespace(run=run if self.injected else None, streaming=False)
+        return SimpleNamespace(run=run if self.injected else None, streaming=False, find_run=lambda _: run)
 
     def diagnose(self) -> str:
         return "asked"
@@ -112,7 +112,7 @@ class DemoSession:
 
     @property
     def timing(self) -> Any:
-        return SimpleNamespace(incident="i1")
+        return SimpleNamespace(fault_timer=self.view().timer)
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         if self.refusal is not None:
