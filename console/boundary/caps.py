@@ -42,6 +42,7 @@ ENGINE_ANSWER = Cap(8_000_000)  # a list of a thousand containers is about 2 MB
 ENGINE_PIECE = Cap(1_000_000)  # one piece of a log or of events, as the engine sends them
 HOST_ANSWER = Cap(2_000_000)  # the output of a script on a host: the end of a log, or the sockets of a process
 LAST_OUTPUT = Cap(1_000_000, 5_000)  # the end of a dead server's output, and its lines; Go dumps every goroutine
+LONG_DUMPS = (Cap(6_000_000, 40_000), Cap(32_000_000, 400_000))  # the same, read in turn while a dump is longer
 METRICS_PAGE = Cap(6_000_000)  # a store of a few thousand regions serves about 1 MB
 MODEL_ANSWER = Cap(4_000_000)  # including the frames of all events
 RECORD_PART = Cap(96_000_000, 1_000_000)  # one part and its lines; a session writes parts of 32 MB by default

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from console.boundary import caps
-from console.boundary.shapes import read_list
+from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
 from console.model.crash import Crash, LastWords
@@ -184,22 +184,30 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
 
 
 def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `last-words`. They belong to the latest end of their server before they were `noticed`."""
-    try:
-        words = msgspec.convert(obs.data, LastWords)
-    except msgspec.ValidationError:
-        return cluster
-    instance = cluster.instances.get(str(obs.data.get("service")))
+    """Fold `last-words`: a crash or a shutdown. It belongs to the latest end of its server before it was `noticed`."""
+    data = read_mapping(obs.data)
+    instance = cluster.instances.get(str(data.get("service")))
     if instance is None:
         return cluster
-    noticed = min(read_finite(obs.data.get("noticed")) or obs.t, obs.t)
+    ended_at = _find_end(cluster, instance, min(read_finite(data.get("noticed")) or obs.t, obs.t))
+    if data.get("shutdown") is True:
+        instance = replace(instance, shut_down_at=ended_at)
+        return replace(cluster, instances={**cluster.instances, instance.service: instance})
+    try:
+        crash = Crash(instance.service, ended_at, msgspec.convert(data, LastWords))
+    except msgspec.ValidationError:
+        return cluster
+    return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
+
+
+def _find_end(cluster: Cluster, instance: Instance, noticed: float) -> float:
+    """Return the time of an instance's latest end up to `noticed`."""
     ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed]
     if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed:
         is_told = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
         if not is_told:  # no event tells of an end before the session
             ends.append(instance.since)
-    crash = Crash(instance.service, max(ends, default=noticed), words)
-    return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
+    return max(ends, default=noticed)
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:

@@ -93,7 +93,9 @@ def build_summary(outcome: FaultOutcome, verdict: str, refused: str) -> Caption:
         parts.append(f"The guard refused {refused}.")
     if verdict:
         parts.append(f"Diagnosis: {verdict}.")
-    return Caption(" ".join(parts), "" if outcome.detected_s is None else f"{outcome.detected_s:.1f}")
+    return Caption(
+        " ".join(parts), "" if outcome.detected_s is None or outcome.is_unnamed else f"{outcome.detected_s:.1f}"
+    )
 
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:

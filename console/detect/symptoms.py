@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, Flag, IntEnum, auto
 from functools import partial
 
+from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, SILENT_END
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -284,13 +285,24 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 # fmt: on
 ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)
 EXIT_CODE_OF_KILL = 137
-EXIT_CODES_OF_STOP = (0, 143)
+EXIT_CODES_OF_STOP = (0, 129, 130, 143)  # also SIGHUP, SIGINT and SIGTERM before the server handles them
+_EXIT_CODES_OF_SIGNALS = range(SIGNAL_BASE + 1, SIGNAL_BASE + 65)
 _TENSES_PATTERN = re.compile(r"\[([^|]*)\|([^]]*)\]")
 
 
 def is_own_exit(finding: Finding) -> bool:
     """Return whether a process left an exit code of its own, so that nobody killed or stopped it."""
-    return finding.symptom is Symptom.EXITED and finding.value not in (None, EXIT_CODE_OF_KILL, *EXIT_CODES_OF_STOP)
+    return finding.symptom is Symptom.EXITED and is_failure_code(finding.value)
+
+
+def is_failure_code(code: float | None) -> bool:
+    """Return whether an exit code is an error of the program, or a signal by which the system ends a faulty one."""
+    return code in CRASH_SIGNALS or (code not in (None, *EXIT_CODES_OF_STOP) and code not in _EXIT_CODES_OF_SIGNALS)
+
+
+def is_silent_end(finding: Finding) -> bool:
+    """Return whether a process has ended of which neither the system nor its log tells how: a kill, or a crash."""
+    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == SILENT_END
 
 
 def format_figure(value: float | None) -> str:

@@ -9,7 +9,7 @@ from statistics import fmean, median, pstdev
 from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_silent_end
 from console.model.client_account import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
@@ -129,6 +129,8 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
     line = format_evidence(finding, began, platform=evidence.platform)
     lasted_s = (finding.cleared or end) - finding.onset
     evidence.add_clue(finding.symptom, line)
+    if is_silent_end(finding):
+        evidence.add_clue(Clue.SILENT_END, line)
     if not finding.alone and SYMPTOMS[finding.symptom].witness in _NOISY_WITNESSES:
         evidence.weak.add(finding.symptom)
     if finding.symptom in _OUTAGE_SYMPTOMS and finding.times > 1:

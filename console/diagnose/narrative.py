@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding, is_silent_end
 from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
+from console.model.crash import SILENT_END
 from console.model.diagnosis import LASTED_BLANK, Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
 from console.model.text import format_duration, join_words, pluralize
@@ -209,6 +210,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
             for f in list_findings(incident, name)
             if f.symptom not in _TOLD_APART
             and not (f.symptom is Symptom.CRASHED and name == names[0] and "{last_words}" in headline)
+            and not (is_silent_end(f) and SILENT_END in headline)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]
         findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))

@@ -37,6 +37,7 @@ MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point 
 # Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
+SILENT_CRASH_SCORE = -1.0  # beside a kill, which has 0: most crashes leave last words, and no kill does
 MAX_HYPOTHESES = 4
 MAX_LINES = 6
 MIN_SHOWN_CONFIDENCE = 0.01
@@ -128,6 +129,8 @@ def _explain_components(
     # Of several components that failed together, one may have no fact of its own.
     if any(finding.fault for finding in list_findings(incident, names[0])):
         ranked = [_read_facts(incident, read_findings(incident, cluster, names[0]))]
+        if ranked[0].signature.fault is FaultWord.KILL and Clue.SILENT_END in ranked[0].evidence.clues:
+            ranked.append(replace(ranked[0], signature=load_signatures()[FaultWord.CRASH], score=SILENT_CRASH_SCORE))
         is_open_to_change = is_stop_unsettled(incident, cluster.t)
     else:
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeVar
 
 from console.model.component import Role
-from console.model.crash import LastWords
+from console.model.crash import LoggedEnd
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError
 from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
@@ -205,8 +205,8 @@ class Lab(ABC):
         """Return the last lines of an instance's output."""
         return ""
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
-        """Return the reason that a process gave for its end; None if it gave none. Another may run in its place."""
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+        """Return the crash or the shutdown that the output of a process shows, if any. Another may run in its place."""
         return None
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:

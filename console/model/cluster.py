@@ -138,6 +138,7 @@ class Instance(Struct, frozen=True):
     died: int = 0  # die events seen
     started_at: float | None = None  # t of the last start event
     died_at: float | None = None
+    shut_down_at: float | None = None  # t of the last end before which its log shows a shutdown
     recreated_at: float | None = None  # t at which another instance replaced it: a sign of a deployment
     stats: InstanceStats | None = None
     limits: Mapping[str, int] = EMPTY_MAPPING

@@ -1,10 +1,21 @@
-"""Crashes: the words with which a server has ended itself."""
+"""The ends of servers: what their output and their exit codes say of a crash."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from types import MappingProxyType
 
 from msgspec import Struct
 
 LAST_WORDS_KIND = "last-words"  # of the observation
+# The reasons of a process whose exit status the system has not told.
+SILENT_END = "ended without a shutdown"
+SHUT_DOWN = "shut down"
+SIGNAL_BASE = 128  # a shell and a container runtime add it to the number of the signal that has ended a process
+# The signals by which Linux ends a faulty program, by their exit codes.
+CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
+    {132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 139: "SIGSEGV", 159: "SIGSYS"}
+)
 # TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.5).
 _HUNG_DISK_WORDS = ("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability")
 
@@ -25,6 +36,15 @@ class LastWords(Struct, frozen=True):
     def is_over_hung_disk(self) -> bool:
         """Whether a store has ended itself on purpose, because its disk did not answer."""
         return self.message.startswith(_HUNG_DISK_WORDS)
+
+
+class Shutdown(Struct, frozen=True):
+    """The line in which a server says that a signal has asked it to end."""
+
+    logged_s: float | None = None  # in Unix seconds; None in a log without times
+
+
+LoggedEnd = LastWords | Shutdown
 
 
 class Crash(Struct, frozen=True):

@@ -8,6 +8,7 @@ from .client_account import build_account
 from .view import Timer, View
 
 UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
+NOT_NAMED = "not named"
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,12 +22,15 @@ class FaultOutcome:
     is_injected: bool
     is_in_force: bool
     began_before_session: bool
+    is_unnamed: bool = False  # something was detected, but the diagnosis does not name the fault
 
     @property
     def detection(self) -> str:
         """How soon it was seen, in a few words."""
         if self.began_before_session:
             return "there before the session"
+        if self.is_unnamed:
+            return NOT_NAMED
         return "not seen" if self.detected_s is None else f"seen in {self.detected_s:.1f} s"
 
 
@@ -47,4 +51,5 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
         is_injected=bool(timer.injection),
         is_in_force=timer.running and timer.reverted is None,
         began_before_session=timer.before,
+        is_unnamed=timer.is_unnamed and timer.detected is not None and not timer.before,
     )

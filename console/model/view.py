@@ -95,7 +95,9 @@ class Timer:
     running: bool = True
     before: bool = False  # the incident began before the session, so no vantage point was first
     injection: str = ""  # its id; empty for an incident that no injection explains
+    kind: str = ""  # of the injected fault
     incident: str = ""  # its id, once there is one
+    is_unnamed: bool = False  # the diagnosis of its incident is unknown, or not the injected fault
     clients: ClientAccount | None = None  # what they felt; None while the timer runs
 
     @property

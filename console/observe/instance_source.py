@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from console.model.crash import LastWords
+from console.model.crash import LoggedEnd
 from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_instance_event
 
 from .addresses import ComponentAddresses
@@ -50,8 +50,8 @@ class InstanceReader(Protocol):
         """Return the last lines of an instance's output."""
         ...
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
-        """Return the reason that a process gave for its end; None if it gave none."""
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+        """Return the crash or the shutdown that the output of a process shows; None if it shows neither."""
         ...
 
     def follow_log(self, instance: str, tail: int) -> AsyncIterator[str]:
@@ -132,7 +132,14 @@ def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -
     was = {(c.id, c.started_at): c for c in before if c.running}
     runs = {(c.id, c.started_at): c for c in now if c.running}
     exit_codes = {c.id: c.exit_code for c in now if not c.reason}
-    events = [build_instance_event("die", c.id, c.name, exit_codes.get(c.id)) for p, c in was.items() if p not in runs]
+    shut_down = {(c.id, c.started_at) for c in now if c.stopping}
+    events = []
+    for process, instance in was.items():
+        if process in runs:
+            continue
+        if process in shut_down and not instance.stopping:
+            events.append(build_instance_event("shutdown", instance.id, instance.name))
+        events.append(build_instance_event("die", instance.id, instance.name, exit_codes.get(instance.id)))
     for process, instance in runs.items():
         if process not in was:
             events.append(build_instance_event("start", instance.id, instance.name))

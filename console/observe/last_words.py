@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from console.model.component import SERVER_ROLES
-from console.model.crash import LAST_WORDS_KIND, LastWords
+from console.model.crash import LAST_WORDS_KIND, LoggedEnd, Shutdown
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 
@@ -26,7 +26,7 @@ from .supervised_source import Emit, Tasks
 LOG = logging.getLogger(__name__)
 READ_DEADLINE_S = 20.0
 MAX_PARALLEL_READS = 4
-WordReader = Callable[[InstanceFacts], Awaitable[LastWords | None]]
+WordReader = Callable[[InstanceFacts], Awaitable[LoggedEnd | None]]
 
 
 class LastWordsSource:
@@ -114,11 +114,13 @@ def _is_alive(facts: InstanceFacts) -> bool:
     return facts.state in ("running", "paused")
 
 
-def build_last_words(component: str, noticed: float, words: LastWords) -> dict[str, Any]:
+def build_last_words(component: str, noticed: float, words: LoggedEnd) -> dict[str, Any]:
     """Return the data of the observation.
 
     Args:
         noticed: When the end was seen, which tells it from a later one.
     """
-    fields = msgspec.structs.asdict(words)
-    return {"service": component, "noticed": round(noticed, TIME_DIGITS), **fields, "excerpt": list(words.excerpt)}
+    data = {"service": component, "noticed": round(noticed, TIME_DIGITS)}
+    if isinstance(words, Shutdown):
+        return {**data, "shutdown": True}
+    return {**data, **msgspec.structs.asdict(words), "excerpt": list(words.excerpt)}

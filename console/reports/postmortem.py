@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from console.diagnose.client_words import describe_account
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
+from console.model.observation import DOCKER
 from console.model.text import (
     escape_markdown,
     escape_markdown_cell,
@@ -135,7 +136,9 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
     if case.report is not None:
         began = case.report.began_wall
         rows.append((began, "Beginning (estimated from later findings)"))
-        rows += [(began + t, f"{f.vantage.value}: {f.text}") for t, f in case.report.findings[:MAX_FINDINGS]]
+        for t, finding in case.report.findings[:MAX_FINDINGS]:
+            vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.value
+            rows.append((began + t, f"{vantage}: {finding.text}"))
     shown = [f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])]
     return [
         f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",

@@ -15,7 +15,7 @@ from console.model.fault import Injection
 from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
-from console.model.vocabulary import Symptom, find_answer_word, is_correct_diagnosis
+from console.model.vocabulary import FaultWord, Symptom, find_answer_word, is_correct_diagnosis
 
 from .game_master import HIDDEN_NAME
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident, list_affected_components
@@ -94,7 +94,13 @@ class DetectionTiming:
 
     def _follow_injection(self, timer: Timer, injection: Injection, judged: Sequence[JudgedIncident]) -> Timer:
         title = f"{injection.kind} {injection.place}"
-        timer = replace(timer, title=title, returned=injection.returned, reverted=self._removed_at.get(injection.id))
+        timer = replace(
+            timer,
+            title=title,
+            kind=injection.kind,
+            returned=injection.returned,
+            reverted=self._removed_at.get(injection.id),
+        )
         # A fact that comes later may take over what the clients felt first, so the match is made anew each time.
         timer = _follow_incident(timer, self._find_effect(injection, judged), injection.kind)
         is_in_force = injection.state.live and timer.reverted is None
@@ -144,11 +150,19 @@ def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = ""
     return replace(
         timer,
         incident=incident.id,
+        is_unnamed=not _is_named(judged, kind),
         lanes=tuple((v.value, max(seen[v], earliest) if v in seen else None) for v in Vantage),
         pd_noticed=None if notice is None else max(notice, earliest),
         recovered=incident.ended,
         running=incident.ended is None,
     )
+
+
+def _is_named(judged: JudgedIncident, kind: str) -> bool:
+    """Return whether a diagnosis names the injected fault; where that is not known, whether it names any."""
+    if kind in ("", HIDDEN_NAME):
+        return judged.diagnosis.fault != FaultWord.UNKNOWN
+    return is_correct_diagnosis(judged.diagnosis.fault, kind)
 
 
 def _add_diagnosis(timer: Timer, run: DiagnosisRun | None, now: float) -> Timer:

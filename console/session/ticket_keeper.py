@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import JudgedIncident
 from console.model.client_account import build_account
-from console.model.cluster import Cluster
+from console.model.cluster import Cluster, name_vantage
 from console.model.cluster_level import Level, judge_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
@@ -335,7 +335,7 @@ class TicketKeeper:
 def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     """Return the first findings, and the end of the log of the first server that crashed."""
     findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
-    lines = [f"{f.seen - incident.began:+.1f} s {f.vantage.value}: {f.text}" for f in findings]
+    lines = [f"{f.seen - incident.began:+.1f} s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
     for crash in list_incident_crashes(incident, cluster)[:1]:
         lines += [f"log of {crash.component}: {line}" for line in crash.words.excerpt]
     return lines

@@ -6,25 +6,32 @@ to the standard error, as the runtimes of Rust and C++ do when they abort.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
+import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 
 from console.boundary import caps
-from console.model.crash import LastWords
+from console.model.crash import LastWords, LoggedEnd, Shutdown
+from console.model.platform import PlatformError
 from console.model.text import clean_line, clean_lines
 
+LOG = logging.getLogger(__name__)
 START_MARK = "Welcome to"  # every server logs it when it starts
+SHUTDOWN_PATTERN = re.compile(r"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
+DUMP_WITHOUT_REASON = "its output ends in a dump of its goroutines"
 MAX_MESSAGE_LENGTH = 200
 MAX_EXCERPT_WIDTH = 500
 LINES_BEFORE = 3
 MAX_TRACE_LINES = 16
+MAX_REASON_LINES = 4  # from one line of a runtime to the next that belongs to the same end
 MAX_DYING_S = 3.0  # other threads log on for a moment; a process that logs for longer has survived the line
 
-_STAMP = re.compile(r'(?:\[|\{.{0,40}?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
-_FATAL_TEXT = re.compile(r"\[[^]]{0,40}\] \[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
+_STAMP = re.compile(r'(?:\[|\{.*?"time":")(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d)')
+_FATAL_TEXT = re.compile(r"(?:\[[^]]{0,40}\])? ?\[(?:FATAL|PANIC|Fatal)\] \[(?P<caller>[^]]*)\] (?P<rest>.*)")
 _FATAL_JSON = re.compile(r'\{.{0,80}?"level":"(?:FATAL|PANIC)"')
 _QUOTED = r'"(?:[^"\\]|\\.)*+"?'
 _TEXT_FIELD = re.compile(rf"\[(?:(?P<name>[\w-]+)=)?(?P<value>{_QUOTED}|[^]]*+)\]?")
@@ -36,72 +43,136 @@ _RUNTIME_END = re.compile(
     r"|memory allocation of \d+ bytes failed|terminate called .+|pure virtual method called"
     r"|SIG(?:SEGV|ABRT|BUS|ILL|FPE|QUIT): .+|.{0,500}: Assertion .+ failed\.$"
 )
-_GOROUTINE = re.compile(r"goroutine \d+ .*\[.+\]:$")
+# A second TiKV that is started on the data or the address of a running one logs this, often into the same file.
+_SECOND_START = re.compile(r"maybe another instance is (?:using|binding)")
+_GOROUTINE = re.compile(r"goroutine \d+ .*\[(?P<state>.+)\]:$")
+_FIRST_RUST_PANIC = "note: run with `RUST_BACKTRACE"  # Rust prints it once in a process
 _GO_FRAME = re.compile(r"\s+(\S+\.go:\d+)")
 # The frames of the runtime and of the logger are in every trace, above the one that failed.
 _GO_MACHINERY = re.compile(r"(?:^|/)runtime/|/zap@|/pingcap/log@|/logutil/")
 _TRACE_LINE = re.compile(
     r"\s|$|goroutine \d|runtime[ :]|created by |\[(?:signal|originating) |\S+\(.*\)$|\.\.\.|exit status |PC=0x"
-    r"|\w{2,6} +0x[\da-f]+$|note: |stack backtrace:|Aborted|Segmentation fault"
+    r"|\w{2,6} +0x[\da-f]+$|note: |stack backtrace:|Aborted|Segmentation fault|-----$|non-Go function"
 )
 # TiKV wraps the text of an error in the types that it has passed, and begins it with the place that made it.
 _WRAPPED_ERROR = re.compile(r'\("\[[^]\s]+:\d+\]: ((?:[^"\\]|\\.)+)"')
 
 
-def find_last_words(lines: Sequence[str]) -> LastWords | None:
-    """Return the first crash in the output of one process; None if it tells of none."""
-    number = _find_fatal_line(lines)
-    return None if number is None else _read_crash(lines, number)
+def find_last_words(lines: Sequence[str], *, has_served: bool = False) -> LastWords | None:
+    """Return the first crash in the output of one process; None if it tells of none.
+
+    Args:
+        has_served: The process is known to have started, so a failed second start in the same file is not its own.
+    """
+    for number, line in enumerate(lines):
+        if _is_fatal(line) and not (has_served and _SECOND_START.search(line)) and not _is_survived(lines, number):
+            return _read_crash(lines, number)
+    return _find_dump_without_reason(lines)
 
 
 def find_closing_words(lines: Sequence[str]) -> LastWords | None:
     """Return the crash with which a file ends, where it is not known which of its lines the last process wrote."""
-    starts = [number for number, line in enumerate(lines) if START_MARK in line]
-    lines = lines[max(starts, default=0) :]
-    found = None
-    for number, line in enumerate(lines):
-        if _is_fatal(line) and not _is_survived(lines, number):
-            found = number
-    if found is None:
+    lines = select_last_run(lines)
+    fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
+    if not fatal:
+        return _find_dump_without_reason(lines)
+    if logged := [number for number in fatal if not _RUNTIME_END.match(lines[number])]:
+        return _read_crash(lines, logged[0])
+    # A line of a runtime has no time, so it counts only at the end. The line after it may be the message.
+    found = fatal.pop()
+    if not all(_TRACE_LINE.match(line) for line in lines[found + 2 :]):
         return None
-    # A line of the runtime has no time. The line after its first may be the message.
-    is_followed = not all(_TRACE_LINE.match(line) for line in lines[found + 2 :])
-    if is_followed and _RUNTIME_END.match(lines[found]):
-        return None
+    while fatal and _is_same_end(lines, fatal[-1], found):
+        found = fatal.pop()
     return _read_crash(lines, found)
 
 
+def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
+    """Return the first line in the output of one process that says that a signal has asked it to end."""
+    return next((Shutdown(_read_time(line)) for line in lines if SHUTDOWN_PATTERN.search(line)), None)
+
+
+def find_logged_end(lines: Sequence[str]) -> LoggedEnd | None:
+    """Return the crash in the output of one process, or else its shutdown; None if it tells of neither."""
+    return find_last_words(lines) or find_shutdown(lines)
+
+
+async def read_logged_end(
+    read_lines: Callable[[caps.Cap], Awaitable[Sequence[str]]],
+    find: Callable[[Sequence[str]], LoggedEnd | None] = find_logged_end,
+) -> LoggedEnd | None:
+    """Return what `find` finds in the end of an output. Raises PlatformError.
+
+    Go writes its reason before the dump of all goroutines, so more is read while the output begins inside that dump.
+    """
+    found = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
+    for cap in caps.LONG_DUMPS:
+        if not isinstance(found, LastWords) or found.message != DUMP_WITHOUT_REASON:
+            break
+        try:
+            found = await asyncio.to_thread(find, await read_lines(cap))
+        except PlatformError as error:
+            LOG.warning("the beginning of a dump of goroutines cannot be read: %s", error)
+            break
+    return found
+
+
+def select_last_run(lines: Sequence[str]) -> Sequence[str]:
+    """Return the lines from the last start of a server on; all if they show no start."""
+    starts = (number for number, line in enumerate(lines) if START_MARK in line)
+    return lines[max(starts, default=0) :]
+
+
 def select_logged_since(lines: Sequence[str], since: float) -> list[str]:
-    """Return the lines of a log whose own time is not before `since`, in Unix seconds."""
-    return [line for line in lines if (_read_time(line) or 0.0) >= since]
+    """Return the lines of a log whose own time is not before `since`, in Unix seconds.
+
+    Of a log without times, return the last run.
+    """
+    times = [_read_time(line) for line in lines]
+    if not any(times):
+        return list(select_last_run(lines))
+    return [line for line, time in zip(lines, times, strict=True) if (time or 0.0) >= since]
 
 
 def _is_fatal(line: str) -> bool:
     return any(pattern.match(line) for pattern in (_FATAL_TEXT, _FATAL_JSON, _RUNTIME_END))
 
 
-def _find_fatal_line(lines: Sequence[str]) -> int | None:
+def _find_dump_without_reason(lines: Sequence[str]) -> LastWords | None:
+    """Return the crash of an output that is only a part of a dump of all goroutines. Its outer lines may be cut.
+
+    A server that catches a panic prints only the running goroutine, and goes on.
+    """
+    if not all(_TRACE_LINE.match(line) for line in lines[1:-1]):
+        return None
     for number, line in enumerate(lines):
-        if _is_fatal(line) and not _is_survived(lines, number):
-            return number
-    # A dump of all goroutines may be longer than what was read.
-    if lines and all(_TRACE_LINE.match(line) for line in lines[1:]):
-        return next((number for number, line in enumerate(lines) if _GOROUTINE.match(line)), None)
+        header = _GOROUTINE.match(line)
+        if header and not header["state"].startswith("running"):
+            return _read_crash(lines, number)
     return None
 
 
-def _is_survived(lines: Sequence[str], number: int) -> bool:
-    """Return whether the log went on after a line, without a start.
-
-    A second process that found the data locked has written such a line too.
-    """
-    written_at = _read_time(lines[number])
-    if written_at is None:
+def _is_same_end(lines: Sequence[str], earlier: int, later: int) -> bool:
+    """Return whether one process has written two lines of a runtime, so that the earlier one is the reason."""
+    if later - earlier > MAX_REASON_LINES or any(map(_GOROUTINE.match, lines[earlier:later])):
         return False
-    for later in range(number + 1, len(lines)):
-        if START_MARK in lines[later]:
+    return not any(line.startswith(_FIRST_RUST_PANIC) for line in lines[later : later + MAX_REASON_LINES])
+
+
+def _is_survived(lines: Sequence[str], number: int) -> bool:
+    """Return whether the process went on after a line: it logged for long, or was asked to end, before any start."""
+    later_lines = lines[number + 1 :]
+    if _SECOND_START.search(lines[number]) and any(map(_SECOND_START.search, later_lines)):
+        return True  # a supervisor repeats such a start, and the last attempt decides
+    written_at = _read_time(lines[number])
+    for line in later_lines:
+        if START_MARK in line:
             return False
-        if (_read_time(lines[later]) or written_at) - written_at > MAX_DYING_S:
+        if SHUTDOWN_PATTERN.search(line) and not _is_fatal(line):
+            return True
+        logged_at = _read_time(line)
+        written_at = written_at or logged_at
+        if logged_at and written_at and logged_at - written_at > MAX_DYING_S:
             return True
     return False
 
@@ -169,7 +240,7 @@ def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
     found = _RUNTIME_END.match(line)
     following = trace[0].strip() if trace else ""
     if found is None:
-        return "its output ends in a dump of its goroutines", ""
+        return DUMP_WITHOUT_REASON, ""
     if found["place"]:
         return following or "it panicked", found["place"]
     if found["old_place"]:

@@ -17,15 +17,24 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
+from console.detect.crashes import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import list_components
 from console.model.consistency import format_judgement
+from console.model.crash import SILENT_END
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.fault_outcome import FaultOutcome, build_outcome
+from console.model.fault_outcome import NOT_NAMED, FaultOutcome, build_outcome
 from console.model.private_text import hide_private
 from console.model.story import build_story
-from console.model.text import clean_line, escape_markdown, escape_markdown_cell, format_table_head, pluralize
+from console.model.text import (
+    clean_line,
+    escape_markdown,
+    escape_markdown_cell,
+    format_table_head,
+    join_words,
+    pluralize,
+)
 from console.model.view import Mode, View
 
 from .formatting import format_seconds
@@ -107,12 +116,23 @@ class ClosingCard:
         missing = "not yet" if outcome.is_in_force else "never"
         if outcome.began_before_session:
             missing = "—"
-        times = (missing if s is None else format_seconds(s) for s in (outcome.detected_s, outcome.pd_noticed_s))
-        return (self._hide_names(title), *times, outcome.clients.removeprefix("clients "))
+        seen, noticed = (
+            missing if s is None else format_seconds(s) for s in (outcome.detected_s, outcome.pd_noticed_s)
+        )
+        return (
+            self._hide_names(title),
+            NOT_NAMED if outcome.is_unnamed else seen,
+            noticed,
+            outcome.clients.removeprefix("clients "),
+        )
 
     def _list_facts(self) -> list[tuple[str, str]]:
         cluster = self._view.cluster
-        facts = [("crash", self._hide_names(crash.summary)) for crash in cluster.crashes]
+        incidents = self._view.incidents
+        facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
+        ordered = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
+        if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered)):
+            facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {SILENT_END}")))
         if not facts:
             facts.append(("crashes", "none was seen" if cluster.instances else "not visible from PD alone"))
         check = cluster.consistency

@@ -30,7 +30,7 @@ def test_a_stop_begins_with_its_request(exit_code: str) -> None:
 
 
 def test_another_signal_announces_no_exit() -> None:
-    assert judge_exit("1", "137") == ("kill", EXITED)
+    assert judge_exit("10", "137") == ("kill", EXITED)
 
 
 def test_the_data_plane_knows_nothing_of_the_request() -> None:

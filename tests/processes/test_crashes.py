@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
+import signal
 import subprocess
 from pathlib import Path
 
 import psutil
 import pytest
 
+from console.platforms.processes import log_files
 from console.platforms.processes.discovery import identify_process
-from console.platforms.processes.process_watch import OomCounter, ProcessWatch
+from console.platforms.processes.process_watch import ExitStatus, OomCounter, ProcessWatch
+from console.platforms.processes.shell import Shell
 from console.session.live import Session
 from tests.tikv.test_last_words import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
@@ -110,3 +114,34 @@ async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
         await asyncio.wait_for(watch.wait_for_end(10 * DEADLINE_S), DEADLINE_S)
         assert watch.list_paused() is None
         watch.close()
+
+
+@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+@pytest.mark.parametrize("is_collected", [False, True])
+def test_the_signal_of_a_process_is_learned_without_waiting_for_it(is_collected: bool) -> None:
+    with subprocess.Popen(["sleep", "600"]) as sleeper:
+        status = ExitStatus(identify_process(psutil.Process(sleeper.pid)), os.geteuid())
+        assert status.read_code() is None
+        sleeper.terminate()
+        os.waitid(os.P_PID, sleeper.pid, os.WEXITED | (0 if is_collected else os.WNOWAIT))
+        kernel = tuple(int(number) for number in re.findall(r"\d+", os.uname().release)[:2])
+        assert status.read_code() == (None if is_collected and kernel < (6, 15) else 128 + signal.SIGTERM)
+        status.close()
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
+async def test_a_death_by_sigabrt_is_a_crash(servers: StandIns) -> None:
+    servers.start("pd0", "tikv0", "tikv1")
+    with subprocess.Popen(servers.build_command("tikv2"), cwd=servers.folder["tikv2"]) as server:
+        servers.wait()
+        async with open_console(f"local://{servers.id}") as session:
+            os.kill(server.pid, signal.SIGABRT)
+            await wait_for_name(session, "crash", "tikv2")
+            assert "SIGABRT" in (await list_summaries(session))[0]
+
+
+async def test_more_than_one_answer_of_a_host_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_files, "PAGE_BYTES", 4)
+    (tmp_path / "log").write_text("0123456789\nabc")
+    assert (await log_files.read_remote_end(Shell(), str(tmp_path / "log"), 1, 99)).text == "123456789\nabc"

@@ -8,7 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from console.tikv.last_words import MAX_EXCERPT_WIDTH, find_closing_words, find_last_words
+from console.boundary import caps
+from console.model.crash import Shutdown
+from console.tikv.last_words import (
+    MAX_EXCERPT_WIDTH,
+    find_closing_words,
+    find_last_words,
+    find_logged_end,
+    read_logged_end,
+    select_logged_since,
+)
 
 SAMPLES = Path(__file__).parents[1] / "records" / "crashes"
 SNAPSHOT_PANIC = (SAMPLES / "snapshot-panic.log").read_text()
@@ -118,3 +127,68 @@ def test_output_that_is_cut_anywhere_raises_nothing() -> None:
         for find in (find_last_words, find_closing_words):
             words = find((text[:first] + text[last:]).split("\n"))
             assert words is None or words.summary.isprintable()
+
+
+SHUTDOWN = log("10:00:01", "INFO", '["got signal to exit"] [signal=interrupt]')
+CAUGHT_PANIC = "2026/12/26 10:00:00 http: panic serving 10.0.0.1:5: oops\n" + GO_PANIC.partition("\n\n")[2]
+SECOND_START = log("10:00:00", "INFO", '["Welcome to TiKV"]') + log(
+    "10:00:00", "FATAL", '["lock /data failed, maybe another instance is using this directory."]'
+)
+
+
+@pytest.mark.parametrize("find", [find_last_words, find_closing_words])
+@pytest.mark.parametrize(
+    "output",
+    [
+        CAUGHT_PANIC,
+        SECOND_START + SHUTDOWN,
+        SECOND_START + SECOND_START + SHUTDOWN,
+        ' [FATAL] [lib.rs:4] [busy]\n [INFO] [a.rs:1] ["receive signal 15, stopping server..."]\n',
+        '{"level":"FATAL","caller":"lib.rs:4","message":"the data of this store is locked",'
+        '"time":"2026/12/26 10:00:00.000 +00:00"}\n'
+        '{"level":"INFO","caller":"pd.rs:19","message":"the first process goes on",'
+        '"time":"2026/12/26 10:00:09.000 +00:00"}\n',
+    ],
+    ids=["caught panic", "second start", "repeated second start", "no times", "time behind the message"],
+)
+def test_a_message_that_the_server_outlives_is_no_crash(output: str, find) -> None:
+    assert find(output.split("\n")) is None
+
+
+def test_a_second_start_is_not_the_crash_of_a_server_that_has_served() -> None:
+    assert find_last_words(SECOND_START.split("\n")) is not None
+    assert find_last_words(SECOND_START.split("\n"), has_served=True) is None
+
+
+def test_a_shutdown_is_found_unless_a_panic_follows_it() -> None:
+    assert isinstance(find_logged_end(SHUTDOWN.split("\n")), Shutdown)
+    assert find_logged_end((SHUTDOWN + GO_PANIC).split("\n")).summary == GO_WORDS
+
+
+def test_a_panic_is_found_in_a_log_without_times() -> None:
+    lines = select_logged_since(
+        [" [FATAL] [a.rs:1] [old]", ' [INFO] [a.rs:2] ["Welcome to TiKV"]', " [FATAL] [a.rs:3] [new]"], 5.0
+    )
+    assert find_last_words(lines).summary == "new (a.rs:3)"
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        log("10:00:00", "FATAL", "[first]") + log("10:00:00", "FATAL", "[second]"),
+        "thread 'a' panicked at a.rs:1:1:\nfirst\nthread 'b' panicked at b.rs:1:1:\nsecond\n",
+        "terminate called after throwing 'x'\n  what():  first\nSIGABRT: abort\nPC=0x1 m=0\n",
+    ],
+)
+def test_of_two_messages_the_first_is_quoted(output: str) -> None:
+    assert find_closing_words(output.split("\n")).message == "first"
+
+
+@pytest.mark.parametrize("find", [find_last_words, find_closing_words])
+async def test_the_reason_before_a_long_dump_is_quoted(find) -> None:
+    lines = ["fatal error: out of memory", *["", "goroutine 9 [IO wait]:", "main.run()", "\ta.go:1"] * 1300]
+
+    async def read_lines(cap: caps.Cap) -> list[str]:
+        return lines[-cap.most_items :]
+
+    assert (await read_logged_end(read_lines, find)).message == "out of memory"

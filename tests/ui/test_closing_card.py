@@ -10,7 +10,9 @@ import pytest
 from console.model.changed_copy import replace
 from console.model.crash import Crash, LastWords
 from console.model.private_text import hide_private
+from console.session.detection_timer import DetectionTiming
 from console.ui.closing_card import ClosingCard
+from tests.detect.test_exits import ENDED, end_server
 
 from . import fakes
 from .driving import open_app
@@ -34,6 +36,15 @@ def test_the_card_has_each_fault_with_what_was_measured() -> None:
 def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
     during = next(view for view in play(*STEPS) if view.timer and view.now - view.timer.zero > 6)
     assert "s or more" in ClosingCard(during).format_text()
+
+
+def test_a_fault_that_was_not_named_is_not_counted_as_seen() -> None:
+    pipeline = end_server("tikv1", 137)
+    timing = DetectionTiming()
+    injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
+    timing.update([injection], pipeline.judged, None, pipeline.cluster)
+    row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
+    assert "not named" in row
 
 
 def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:

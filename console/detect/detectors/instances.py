@@ -8,11 +8,12 @@ from collections.abc import Mapping
 
 from console.detect.baseline import NEW_NORMAL_S
 from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
-from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure
+from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure, is_failure_code
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
-from console.model.crash import Crash
+from console.model.crash import CRASH_SIGNALS, SHUT_DOWN, Crash
+from console.model.incident import Finding
 from console.model.vocabulary import FaultWord, Symptom
 
 RESTART_S = 6.0  # where a platform states no commands, an orderly exit and a start within this time are a restart
@@ -21,7 +22,10 @@ PD_FIRST_ANSWER_S = 5.0  # after the start of the session; by then PD has listed
 _DOWN_STATES = ("exited", "dead", "removed", "created")
 _PLAIN_ENDS = ("exited", "was removed")  # the words for an end without a code or a reason
 _WATCHED_ROLES = (*SERVER_ROLES, Role.LOAD)
-_EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2, 130)  # it was removed, or go-ycsb got SIGINT
+_EXIT_CODES_OF_ENDED_LOAD = (None, *EXIT_CODES_OF_STOP, 2)  # it was removed, or go-ycsb got SIGINT
+_EXIT_CODE_OF_FAILED_START = 128  # of a container runtime; no program has run
+_EXIT_CODE_OF_INTERRUPTED_PD = 1  # PD shuts down with it after every signal but SIGTERM
+_STOP_SIGNALS = ("1", "HUP", "2", "INT", "15", "TERM")  # every server shuts down on them
 
 
 class InstanceDetector(Detector):
@@ -100,22 +104,23 @@ class InstanceDetector(Detector):
             died_at = c.died_at
         else:
             died_at = c.since
-        reason = known.other if known and known.value is None and known.other not in _PLAIN_ENDS else c.reason
-        if known and known.value is not None:
-            code = known.value
-        elif reason:
-            code = None
-        else:
-            code = c.exit_code
+        code, reason = _read_exit_status(c, known)
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at, ledger)
+        if fault is FaultWord.KILL and reason == SHUT_DOWN:  # it ended before the session, so no event tells of it
+            fault = FaultWord.STOP
+        is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)
+        if is_log_awaited:
+            fault = FaultWord.STOP
         if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
             fault = FaultWord.CRASH
         how = "was removed" if code is None and c.state == "removed" else "exited"
         other = reason or how if code is None else f"{how} with code {code:.0f}"
+        if code in CRASH_SIGNALS:
+            other += f" ({CRASH_SIGNALS[code]})"
         ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
         # That it was a restart, or that the instance is a new one, is told only after the start.
-        if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S:
+        if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
             ledger.clear(Symptom.EXITED, name, back_at)
 
     def _is_end_harmless(self, c: Instance, cluster: Cluster) -> bool:
@@ -127,14 +132,34 @@ class InstanceDetector(Detector):
         return is_old and (is_unheard or is_leftover(cluster, c.service))
 
 
+def _read_exit_status(c: Instance, known: Finding | None) -> tuple[float | None, str]:
+    """Return the exit code of a process, or None and the reason that stands in its place. The first one stays."""
+    if known and known.value is not None:
+        return known.value, ""
+    reason = known.other if known and known.other not in _PLAIN_ENDS else c.reason
+    if not reason and c.exit_code == _EXIT_CODE_OF_FAILED_START:
+        reason = f"could not be started (code {_EXIT_CODE_OF_FAILED_START})"
+    return None if reason else c.exit_code, reason
+
+
+def _may_be_interrupted_pd(
+    c: Instance, events: list[EngineEvent], code: float | None, died_at: float, t: float
+) -> bool:
+    """Return whether the log that tells PD's shutdown from its crash may still be unread.
+
+    The repeated ends of a crash loop need no log.
+    """
+    if (c.role, code) != (Role.PD, _EXIT_CODE_OF_INTERRUPTED_PD) or t - died_at >= MOMENT_S:
+        return False
+    return not any(e.action == "die" and 0 < died_at - e.t < MAX_STOPPING_S for e in events)
+
+
 def _find_latest(events: list[EngineEvent], *actions: str) -> float:
     return max((e.t for e in events if e.action in actions), default=-math.inf)
 
 
 def _find_stop_request(events: list[EngineEvent]) -> float:
-    return _find_latest(
-        [e for e in events if e.signal_name in ("15", "TERM") or e.action != "kill"], "kill", "shutdown"
-    )
+    return _find_latest([e for e in events if e.signal_name in _STOP_SIGNALS or e.action != "kill"], "kill", "shutdown")
 
 
 def _name_exit(
@@ -143,17 +168,21 @@ def _name_exit(
     """Return the name of a death, by the commands around it and its exit code."""
     started_at = _find_latest([e for e in events if e.t < died_at], "start")
     run = [e for e in events if e.t > max(started_at, died_at - MAX_STOPPING_S)]
-    was_asked = _find_stop_request(run) > -math.inf
+    # A kill on Kubernetes lets the server shut down too, so its log explains only an exit code of its own.
+    has_logged_shutdown = is_failure_code(code) and c.shut_down_at is not None and c.shut_down_at >= died_at
+    was_asked = _find_stop_request(run) > -math.inf or has_logged_shutdown
     was_signalled = any(e.action == "kill" for e in run)
     is_at_limit = code == EXIT_CODE_OF_KILL and not was_signalled and ledger.find(Symptom.MEMORY_LIMITED, c.service)
     if c.oom or is_at_limit or any(e.action == "oom" and abs(e.t - died_at) < MOMENT_S for e in run):
         return FaultWord.MEMORY
+    if code in CRASH_SIGNALS:
+        return FaultWord.CRASH
     if c.recreated_at is not None and c.recreated_at >= died_at and (was_asked or not was_signalled):
         return FaultWord.PLANNED
     if _find_latest(run, "restart") >= died_at:
         return FaultWord.RESTART
     if not was_asked and code not in EXIT_CODES_OF_STOP:
-        return FaultWord.KILL if was_signalled or code in (None, EXIT_CODE_OF_KILL) else FaultWord.CRASH
+        return FaultWord.CRASH if is_failure_code(code) else FaultWord.KILL
     is_back_soon = back_at is not None and back_at - died_at <= RESTART_S
     return FaultWord.RESTART if is_back_soon and not was_signalled else FaultWord.STOP
 

@@ -16,7 +16,7 @@ from statistics import median
 from console.diagnose.client_words import describe_account
 from console.diagnose.commands import KnownComponent, find_component
 from console.model.client_account import build_account, find_telling_round
-from console.model.cluster import Cluster, Probe
+from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
 from console.model.component_health import list_plain_servers
 from console.model.incident import Incident
@@ -102,7 +102,7 @@ def build_bundle(
     lines.add_heading("TIMELINE")
     for f in sorted(incident.findings, key=lambda f: f.seen)[:MAX_FINDINGS]:
         ended = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
-        lines.add_evidence(f"{f.seen - zero:+.1f} {f.vantage.value}: {f.text}{ended}")
+        lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{ended}")
     _add_topology(lines, cluster, zero)
     _add_load(lines, cluster, zero, usual)
     _add_probes(lines, cluster, zero, usual)

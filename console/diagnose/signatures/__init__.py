@@ -28,6 +28,7 @@ class Clue(StrEnum):
     RUNNING = "running"
     ALIVE_BUT_REFUSED = "alive-but-refused"
     CAME_BACK = "came-back"  # its port answered again within seconds
+    SILENT_END = "silent-end"  # its process has ended, and nothing tells how
     LONG_SILENCE = "long-silence"
     TWICE = "twice"
     FLAPS = "flaps"

@@ -12,7 +12,7 @@ from typing import Any
 
 from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record
-from console.model.crash import LastWords
+from console.model.crash import LoggedEnd
 from console.model.finite_number import parse_whole
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import SourceOutlet
@@ -145,7 +145,7 @@ class DockerLab(Lab):
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.find_control(container).read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
         return await last_words.read_last_words(self.compose.engines.get(ended.host, self.engine), ended)
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:

@@ -7,10 +7,10 @@ import math
 from datetime import datetime
 
 from console.boundary import caps
-from console.model.crash import LastWords
+from console.model.crash import LastWords, LoggedEnd
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.command_line import read_flags
-from console.tikv.last_words import find_last_words, select_logged_since
+from console.tikv.last_words import find_logged_end, read_logged_end, select_logged_since
 
 from .engine import Engine, EngineError, parse_container
 
@@ -18,15 +18,24 @@ from .engine import Engine, EngineError, parse_container
 START_MARGIN_S = 0.1
 
 
-async def read_last_words(engine: Engine, ended: InstanceFacts) -> LastWords | None:
-    """Return the last words of a process; None if it left none, or its container is gone. Raises EngineError."""
-    try:
-        output = await engine.read_log_tail(ended.id, caps.LAST_OUTPUT.most_items, with_times=True)
+async def read_last_words(engine: Engine, ended: InstanceFacts) -> LoggedEnd | None:
+    """Return the crash or the shutdown of a process; None if it logged neither, or its container is gone.
+
+    Raises EngineError.
+    """
+    since = (ended.started_s or 0.0) - START_MARGIN_S
+
+    async def read_output(cap: caps.Cap) -> list[str]:
+        output = await engine.read_log_tail(ended.id, cap.most_items, with_times=True)
         present = parse_container(await engine.inspect(ended.id), engine.where)
-        since = (ended.started_s or 0.0) - START_MARGIN_S
         until = math.inf if present.started_at == ended.started_at else present.started_s or math.inf
-        words = await asyncio.to_thread(lambda: find_last_words(_select_lines(output, since, until)))
-        return words or await _read_log_file(engine, ended, since)
+        return await asyncio.to_thread(_select_lines, output, since, until)
+
+    try:
+        found = await read_logged_end(read_output)
+        if isinstance(found, LastWords):
+            return found
+        return await _read_log_file(engine, ended, since) or found
     except EngineError as error:
         if error.missing:
             return None
@@ -52,9 +61,9 @@ def _join_pieces(text: str, stamp: str) -> str:
     return text.replace(f"{stamp} ", "")
 
 
-async def _read_log_file(engine: Engine, ended: InstanceFacts, since: float) -> LastWords | None:
+async def _read_log_file(engine: Engine, ended: InstanceFacts, since: float) -> LoggedEnd | None:
     path = read_flags(ended.command).get("--log-file", "")
     if not path.startswith("/"):
         return None
     text = await engine.read_file_end(ended.id, path, caps.LAST_OUTPUT.most_bytes)
-    return await asyncio.to_thread(lambda: find_last_words(select_logged_since(text.split("\n"), since)))
+    return await asyncio.to_thread(lambda: find_logged_end(select_logged_since(text.split("\n"), since)))

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Mapping
+from functools import partial
 from typing import Any, ClassVar
 
 from console.faults.lab import Lab, ProcessControl, build_tls
-from console.model.crash import LastWords
+from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.observe.instance_source import SourceOutlet
 from console.settings import Settings
-from console.tikv.last_words import find_last_words
+from console.tikv.last_words import read_logged_end
 from console.tikv.tls import NO_TLS
 
 from .faults.chaos_objects import list_objects
@@ -68,8 +68,8 @@ class KubeLab(Lab):
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
-        return await asyncio.to_thread(find_last_words, await self.pods.read_last_output(ended))
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+        return await read_logged_end(partial(self.pods.read_last_output, ended))
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         return self.pods.follow_log(container, tail)

@@ -168,14 +168,14 @@ class KubePods:
         """Return the last lines of the main container's output."""
         return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
 
-    async def read_last_output(self, ended: InstanceFacts) -> list[str]:
+    async def read_last_output(self, ended: InstanceFacts, cap: caps.Cap) -> list[str]:
         """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
         try:
             if not await self._is_restarted(ended):
-                lines = await self._read_end(ended.id, previous=False)
+                lines = await self._read_end(ended.id, cap, previous=False)
                 if not await self._is_restarted(ended):  # or these were the lines of its successor
                     return lines
-            return await self._read_end(ended.id, previous=True)
+            return await self._read_end(ended.id, cap, previous=True)
         except PlatformError as error:
             if error.missing:
                 return []
@@ -187,14 +187,15 @@ class KubePods:
             raise PlatformError(f"the pod {ended.name} was replaced", 404)
         return present.started_at != ended.started_at
 
-    async def _read_end(self, uid: str, *, previous: bool) -> list[str]:
+    async def _read_end(self, uid: str, cap: caps.Cap, *, previous: bool) -> list[str]:
+        limit = max(cap, caps.KUBE_OBJECT, key=lambda each: each.most_bytes)
         lines = []
         size = 0
-        async for line in self._read_log(uid, caps.LAST_OUTPUT.most_items, follow=False, previous=previous):
+        async for line in self._read_log(uid, cap.most_items, follow=False, previous=previous):
             lines.append(line)
             size += len(line)
-            if size > caps.KUBE_OBJECT.most_bytes:
-                raise PlatformError(f"the end of the log has more than {caps.KUBE_OBJECT.size_text}")
+            if size > limit.most_bytes:
+                raise PlatformError(f"the end of the log has more than {limit.size_text}")
         return lines
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:

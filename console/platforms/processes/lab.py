@@ -24,7 +24,7 @@ from console.boundary.text_file import read_file
 from console.faults.kind import Order
 from console.faults.lab import Lab, ProcessControl
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
-from console.model.crash import LastWords
+from console.model.crash import LoggedEnd
 from console.model.finite_number import parse_whole
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
@@ -88,7 +88,7 @@ class ProcessLab(Lab, ProcessControl):
         device = (await self.get_shell(instance.host).run(script)).strip()
         return device if DEVICE_PATTERN.fullmatch(device) else ""
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
         return await self.log_files.read_last_words(ended, ended.started_s or math.inf)
 
     @property

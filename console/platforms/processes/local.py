@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from console.faults.kind import Order
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.component import natural_sort_key
-from console.model.crash import LastWords
+from console.model.crash import SHUT_DOWN, SIGNAL_BASE, SILENT_END, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
 from console.model.own_process import BEAT_S, calculate_beat_delay
@@ -34,7 +34,7 @@ from console.tikv.tls import TlsAccess
 from . import discovery, lab, launch, membership
 from .census import Census
 from .discovery import LocalServer, ServerSpec
-from .process_watch import OomCounter, ProcessWatch, ShutdownLog, read_status
+from .process_watch import ExitStatus, OomCounter, ProcessWatch, ShutdownLog, read_status
 from .roster import remove_secrets
 from .shell import DEADLINE_S, Shell
 from .supervisors import SYSTEMD, Supervisor
@@ -43,7 +43,6 @@ from .users import User, run_as
 SIGNAL_POLL_S = 0.02  # between two looks at a process that was sent a signal
 SEARCH_PERIOD_S = 5.0  # between two searches for new processes
 URGENT_SEARCH_PERIOD_S = 0.5  # the same while a server is dead
-SILENT_END = "ended without a shutdown"
 
 
 @dataclasses.dataclass
@@ -51,9 +50,33 @@ class _ProcessLife:
     """The facts about one process that its state does not tell."""
 
     log: ShutdownLog
+    exit_status: ExitStatus
     limits: dict[str, int] = dataclasses.field(default_factory=dict)
     oom_kills: OomCounter = dataclasses.field(default_factory=OomCounter)
     is_oom_killed: bool | None = None  # None while it runs
+    exit_code: int | None = None  # also None if the system has not told it
+
+    def note_end(self) -> None:
+        """Find out how the process has ended."""
+        self.exit_code = self.exit_status.read_code()
+        may_be_killed = self.exit_code in (None, SIGNAL_BASE + signal.SIGKILL) and not self.log.was_asked
+        self.is_oom_killed = may_be_killed and self.oom_kills.has_risen()
+        self.close()
+
+    def add_end(self, facts: InstanceFacts) -> InstanceFacts:
+        """Return the facts with the end of the process."""
+        was_asked = self.log.was_asked
+        facts = dataclasses.replace(
+            facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed)
+        )
+        if self.exit_code is None:
+            return dataclasses.replace(facts, reason=SHUT_DOWN if was_asked else SILENT_END)
+        return dataclasses.replace(facts, exit_code=self.exit_code)
+
+    def close(self) -> None:
+        """Close the descriptors."""
+        self.log.close()
+        self.exit_status.close()
 
 
 class LocalLab(lab.ProcessLab):
@@ -129,7 +152,7 @@ class LocalLab(lab.ProcessLab):
     def _read_facts(self) -> list[InstanceFacts]:
         servers = sorted(self._census.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
         for process in self._lives.keys() - {server.process for server in servers}:
-            self._lives.pop(process).log.close()
+            self._lives.pop(process).close()
         return [self._read_server_facts(server) for server in servers]
 
     def _read_server_facts(self, server: LocalServer) -> InstanceFacts:
@@ -137,16 +160,15 @@ class LocalLab(lab.ProcessLab):
         facts = self.build_facts(instance, started_at=server.started_at, command=server.command)
         status = read_status(server.process)
         if server.process not in self._lives:
-            self._lives[server.process] = _ProcessLife(ShutdownLog(server, is_running=status is not None))
+            log = ShutdownLog(server, is_running=status is not None)
+            self._lives[server.process] = _ProcessLife(log, ExitStatus(server.process, server.owner.uid))
         life = self._lives[server.process]
         if life.is_oom_killed is None:
             life.log.update()
         if status is None:
             if life.is_oom_killed is None:
-                life.is_oom_killed = not life.log.was_asked and life.oom_kills.has_risen()
-                life.log.close()
-            reason = "" if life.log.was_asked else SILENT_END
-            return dataclasses.replace(facts, state="exited", running=False, reason=reason, oom=life.is_oom_killed)
+                life.note_end()
+            return life.add_end(facts)
         is_paused = status == psutil.STATUS_STOPPED
         return dataclasses.replace(
             facts,
@@ -157,7 +179,7 @@ class LocalLab(lab.ProcessLab):
             limits=life.limits,
         )
 
-    async def read_last_words(self, ended: InstanceFacts) -> LastWords | None:
+    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
         """The start in the facts may be a second early, in which time the process before may have crashed."""
         return await self.log_files.read_last_words(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
@@ -235,7 +257,7 @@ class LocalLab(lab.ProcessLab):
     async def disconnect(self) -> None:
         await super().disconnect()
         for life in list(self._lives.values()):
-            life.log.close()
+            life.close()
 
     # -- acting -----------------------------------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -15,12 +16,19 @@ from shlex import quote
 from typing import NamedTuple
 
 from console.boundary import caps
-from console.model.crash import LastWords
+from console.model.crash import LastWords, LoggedEnd, Shutdown
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
-from console.tikv.last_words import find_closing_words, find_last_words
+from console.tikv.last_words import (
+    MAX_DYING_S,
+    find_closing_words,
+    find_last_words,
+    find_shutdown,
+    read_logged_end,
+    select_last_run,
+)
 
 from .discovery import ServerSpec
 from .shell import Shell
@@ -41,6 +49,8 @@ _PRINT_END = """[ -e {file} ] || exit 0
 size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
 [ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
 echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
+_PRINT_PAGE = "tail -c +{first:d} {file} | head -c {most:d}"
+PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # the answer of a host has a limit
 
 FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 
@@ -48,12 +58,20 @@ FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 async def read_remote_end(shell: Shell, path: str, offset: int, most: int) -> FileEnd | None:
     """Return up to `most` bytes of a file's end that lie behind an offset, as the user of a shell; None if there is no
     such file. One that is shorter than the offset has been rotated. Raises PlatformError."""
-    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=most))
+    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=min(most, PAGE_BYTES)))
     if not output:
         return None
     size, _, rest = output.partition("\n")
     written, _, text = rest.partition("\n")
-    return FileEnd(parse_whole(size) or 0, _parse_seconds(written), text)
+    end = FileEnd(parse_whole(size) or 0, _parse_seconds(written), text)
+    is_rotated = end.size < offset
+    start = max(0 if is_rotated else offset, end.size - most)
+    last_page = end.size - PAGE_BYTES
+    pages = []
+    for first in range(start, last_page, PAGE_BYTES):
+        script = _PRINT_PAGE.format(file=quote(path), first=first + 1, most=min(PAGE_BYTES, last_page - first))
+        pages.append(await shell.run(script))
+    return end._replace(text="".join([*pages, text]))
 
 
 def read_local_end(user: User, path: str, offset: int, most: int) -> FileEnd | None:
@@ -112,10 +130,10 @@ class LogFiles:
     def _find_mark(self, facts: InstanceFacts) -> _Mark | None:
         return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
 
-    async def read_last_words(self, ended: InstanceFacts, started_s: float) -> LastWords | None:
-        """Return the last words of a process that began at this time of its host.
+    async def read_last_words(self, ended: InstanceFacts, started_s: float) -> LoggedEnd | None:
+        """Return the crash or the shutdown of a process that began at this time of its host.
 
-        Raises PlatformError if there are none and a file cannot be read.
+        Raises PlatformError if no file shows either and one cannot be read.
         """
         instance = self._get_instance(ended.id)
         mark = self._find_mark(ended)
@@ -123,28 +141,39 @@ class LogFiles:
         if mark is not None and mark.is_confirmed and len(mark.sizes) == len(instance.files):
             offsets = mark.sizes
         failure = None
+        shutdown: Shutdown | None = None
         for file, offset in zip(instance.files, offsets, strict=True):
+            since_s = started_s if offset is None else -math.inf
+            if shutdown is not None and shutdown.logged_s is not None:  # it has survived what it wrote before
+                since_s = max(since_s, shutdown.logged_s - MAX_DYING_S)
             try:
-                if words := await self._read_file(instance, file, offset, started_s):
-                    return words
+                found = await self._read_file(instance, file, offset, since_s)
             except PlatformError as error:
                 failure = error
-        if failure is not None:
+                continue
+            if isinstance(found, LastWords):
+                return found
+            shutdown = shutdown or found
+        if failure is not None and shutdown is None:
             raise failure
-        return None
+        return shutdown
 
-    async def _read_file(
-        self, instance: ServerSpec, file: str, offset: int | None, started_s: float
-    ) -> LastWords | None:
-        end = await self._read_end(instance, file, offset or 0, caps.LAST_OUTPUT.most_bytes)
-        if end is None:
-            return None
-        lines = end.text.split("\n")
-        if offset is not None:
-            return await asyncio.to_thread(find_last_words, lines)
-        if end.written_s < started_s:
-            return None
-        return await asyncio.to_thread(find_closing_words, lines)
+    async def _read_file(self, instance: ServerSpec, file: str, offset: int | None, since_s: float) -> LoggedEnd | None:
+        """Return what a file shows behind an offset, or at its end without one; None if it is older than `since_s`."""
+
+        async def read_lines(cap: caps.Cap) -> list[str]:
+            end = await self._read_end(instance, file, offset or 0, cap.most_bytes)
+            return [] if end is None or end.written_s < since_s else end.text.split("\n")
+
+        return await read_logged_end(read_lines, _find_at_end if offset is None else _find_behind_mark)
+
+
+def _find_behind_mark(lines: Sequence[str]) -> LoggedEnd | None:
+    return find_last_words(lines, has_served=True) or find_shutdown(lines)
+
+
+def _find_at_end(lines: Sequence[str]) -> LoggedEnd | None:
+    return find_closing_words(lines) or find_shutdown(select_last_run(lines))
 
 
 def _parse_seconds(text: str) -> float:

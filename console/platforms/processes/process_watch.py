@@ -1,6 +1,6 @@
 """Notices at little cost that a process of this machine has ended, is frozen, or has begun to shut down.
 
-The kernel tells of an end through a pidfd. It tells only a parent of a stop or an exit code, so the state and the log
+The kernel tells of an end through a pidfd. It tells only a parent of a stop, so the state and the log
 of each process are kept open and looked at on the console's beat.
 """
 
@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import fcntl
 import os
 import re
+import struct
 import threading
 from collections.abc import Iterable
 from pathlib import Path
@@ -17,14 +19,19 @@ from pathlib import Path
 import psutil
 
 from console.boundary import caps
+from console.model.crash import SIGNAL_BASE
 from console.model.finite_number import parse_whole
-from console.tikv.last_words import START_MARK
+from console.tikv.last_words import SHUTDOWN_PATTERN, START_MARK
 
 from .discovery import LocalServer, ProcessId
 from .users import open_as
 
-_SHUTDOWN_PATTERN = re.compile(rb"receive signal|got signal to exit", re.IGNORECASE)  # of TiKV; of PD and TiDB
 _STAT_BYTES = 128  # the number, the name and the state come first
+_EXIT_STATUS_FIELD = 49  # of /proc/PID/stat, counted from the state (proc(5))
+# <linux/pidfd.h>: the request, its flag for the exit status, and the first and the last field of `struct pidfd_info`.
+_PIDFD_GET_INFO = 0xC040FF0B
+_PIDFD_INFO_EXIT = 1 << 3
+_PIDFD_INFO = struct.Struct("Q52xi")
 
 
 def read_status(process: ProcessId) -> str | None:
@@ -112,6 +119,63 @@ class _WatchedProcess:
         self._stat = None
 
 
+class ExitStatus:
+    """Learns the exit code of a process that is no child of the console. It is created while the process runs.
+
+    Every Linux shows the status of a zombie. From 6.15 on, a pidfd keeps it after the parent has collected it.
+    """
+
+    def __init__(self, process: ProcessId, uid: int) -> None:
+        self._is_own = uid == os.geteuid()
+        self._pidfd: int | None = None
+        self._stat: int | None = None
+        with contextlib.suppress(OSError):
+            self._stat = os.open(f"/proc/{process.pid}/stat", os.O_RDONLY)
+        with contextlib.suppress(OSError, AttributeError):
+            self._pidfd = os.pidfd_open(process.pid)
+        if process.find_process() is None:  # the number may be another process's by now
+            self.close()
+
+    def read_code(self) -> int | None:
+        """Return the exit code of the ended process as a shell would; None if the system does not tell it."""
+        status = self._read_zombie()
+        if status is None:
+            status = self._read_pidfd()
+        if status is None:
+            return None
+        return SIGNAL_BASE + os.WTERMSIG(status) if os.WIFSIGNALED(status) else os.WEXITSTATUS(status)
+
+    def _read_zombie(self) -> int | None:
+        if self._stat is None:
+            return None
+        try:
+            fields = os.pread(self._stat, caps.MAX_TEXT_LENGTH, 0).rpartition(b") ")[2].split()
+            status = int(fields[_EXIT_STATUS_FIELD])
+        except (OSError, IndexError, ValueError):
+            return None
+        is_shown = status != 0 or self._is_own  # a reader that may not trace the process sees 0
+        return status if fields[0] in (b"Z", b"X") and is_shown else None
+
+    def _read_pidfd(self) -> int | None:
+        if self._pidfd is None:
+            return None
+        try:
+            answer = fcntl.ioctl(self._pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0))
+        except OSError:
+            return None
+        mask, status = _PIDFD_INFO.unpack(answer)
+        return int(status) if mask & _PIDFD_INFO_EXIT else None
+
+    def close(self) -> None:
+        """Close the descriptors."""
+        descriptors = (self._pidfd, self._stat)
+        self._pidfd = None
+        self._stat = None
+        for descriptor in descriptors:
+            if descriptor is not None:
+                os.close(descriptor)
+
+
 class ShutdownLog:
     """The log of one process, which says whether it was asked to end. Any thread may use it."""
 
@@ -173,7 +237,7 @@ class ShutdownLog:
         return status.st_ctime_ns not in (status.st_mtime_ns, self._changed_ns)
 
     def _take_text(self, text: bytes) -> None:
-        if _SHUTDOWN_PATTERN.search(text.rpartition(START_MARK.encode())[2]):
+        if SHUTDOWN_PATTERN.search(text.decode(errors="replace").rpartition(START_MARK)[2]):
             self.was_asked = True
 
     def close(self) -> None:

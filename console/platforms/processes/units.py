@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from console.model.crash import SIGNAL_BASE
 from console.model.finite_number import parse_whole
 from console.observe.instance_facts import InstanceFacts
 
@@ -21,7 +22,6 @@ if [ -r "/proc/$pid/stat" ]; then {SHOW_LIMITS}fi
 if read -r stat 2>/dev/null <"/proc/$pid/stat"; then printf 'stat=%s\\n' "${{stat##*) }}"; fi; echo '#'; done"""
 CLOCK_TICKS_PER_S = 100  # of /proc, on every architecture
 _EXITED_CODE = "1"  # of ExecMainCode: the process has ended by itself, and not by a signal
-_SIGNAL_BASE = 128  # a shell adds it to the number of the signal that has ended a process
 _EXITING_FLAG = 0x4
 # The places of values in /proc/PID/stat, counted from the first behind the program's name (proc(5)).
 _FLAGS_FIELD = 6
@@ -83,7 +83,7 @@ def _read_stat_field(shown: Mapping[str, str], field: int) -> int | None:
 def _read_exit_code(shown: Mapping[str, str]) -> int:
     status = parse_whole(shown.get("ExecMainStatus")) or 0
     is_signal = status != 0 and shown.get("ExecMainCode") != _EXITED_CODE
-    return _SIGNAL_BASE + status if is_signal else status
+    return SIGNAL_BASE + status if is_signal else status
 
 
 def _read_start(shown: Mapping[str, str]) -> str:

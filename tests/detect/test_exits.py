@@ -1,0 +1,92 @@
+"""Test how the end of a server is named by its exit status and its log, and whether it rejects a run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+import pytest
+
+from console.detect.crashes import OrderedEnd, list_crashes
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.model.changed_copy import replace
+from console.model.crash import LAST_WORDS_KIND, SHUT_DOWN, SILENT_END
+from console.model.observation import Observation
+from console.model.view import Timer
+from console.ui.closing_card import ClosingCard
+from tests.ui import fakes
+
+from .builders import Stream, build_event
+
+ENDED = 6.0
+
+
+def end_server(
+    name: str, code: int | None, *, signal: str = "", reason: str = "", logs_shutdown: bool = False
+) -> DiagnosisPipeline:
+    """Return the pipeline 4 s after the end of a server."""
+    pipeline = DiagnosisPipeline()
+    stream = Stream()
+    seen = list(stream.run(0, ENDED))
+    if signal:
+        seen.append(build_event(ENDED, "kill", name, signal=signal))
+    seen.append(build_event(ENDED, "die", name, **({} if code is None else {"exitCode": str(code)})))
+    stream.states[name] = "exited"
+    rows = [{"name": f"lab-{n}-1", "state": s, "reason": reason * (n == name)} for n, s in stream.states.items()]
+    stream.broken["docker", "containers"] = rows
+    seen += stream.run(ENDED, ENDED + 1)
+    if logs_shutdown:
+        data = {"service": name, "noticed": ENDED, "shutdown": True}
+        seen.append(Observation(ENDED + 1, "docker", LAST_WORDS_KIND, data))
+    for obs in (*seen, *stream.run(ENDED + 1, ENDED + 4)):
+        pipeline.feed(obs)
+    return pipeline
+
+
+def count_crashes(pipeline: DiagnosisPipeline, ordered: Sequence[OrderedEnd] = ()) -> int:
+    return len(list_crashes(pipeline.cluster, pipeline.detection.incidents, 0.0, ordered, allows_kills=True))
+
+
+def format_card(pipeline: DiagnosisPipeline, *timers: Timer) -> str:
+    incidents = tuple(pipeline.detection.incidents)
+    view = replace(fakes.build_view(), cluster=pipeline.cluster, incidents=incidents, timers=timers)
+    return ClosingCard(view).format_text()
+
+
+@pytest.mark.parametrize(
+    ("name", "code", "how", "fault"),
+    [
+        ("tikv1", 134, {"signal": "6"}, "crash"),
+        ("tikv1", 139, {"signal": "15"}, "crash"),
+        ("tikv1", 135, {"logs_shutdown": True}, "crash"),
+        ("tikv1", 1, {"signal": "10"}, "crash"),
+        ("pd1", 1, {}, "crash"),
+        ("pd1", 1, {"logs_shutdown": True}, "stop"),
+        ("pd1", 1, {"signal": "2"}, "stop"),
+        ("tikv1", 130, {}, "stop"),
+        ("tikv1", None, {"reason": SHUT_DOWN}, "stop"),
+        ("tikv1", 137, {}, "kill"),
+        ("tikv1", 131, {}, "kill"),
+        ("tikv1", 128, {}, "kill"),
+        ("tikv1", 128, {"logs_shutdown": True}, "kill"),
+    ],
+)
+def test_an_end_is_named_by_its_status_and_its_log(name: str, code: int | None, how: dict, fault: str) -> None:
+    pipeline = end_server(name, code, **how)
+    assert [judged.diagnosis.fault for judged in pipeline.judged] == [fault]
+    assert count_crashes(pipeline) == (fault == "crash")
+    assert ("none was seen" in format_card(pipeline)) == (fault != "crash")
+
+
+def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
+    assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", 0.0, math.inf)]) == 1
+
+
+def test_an_end_without_a_status_is_not_surely_a_kill() -> None:
+    pipeline = end_server("tikv1", None, reason=SILENT_END)
+    (judged,) = pipeline.judged
+    assert [hypothesis.fault for hypothesis in judged.diagnosis.hypotheses] == ["kill", "crash"]
+    assert judged.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
+    assert "crashes  not excluded: tikv1" in format_card(pipeline)
+    injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=judged.incident.id)
+    assert "none was seen" in format_card(pipeline, injected)
