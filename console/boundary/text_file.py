@@ -36,6 +36,17 @@ _ENCODING_MARKS = (  # UTF-32 first: its mark begins with the one of UTF-16
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 GZIP_MARK = b"\x1f\x8b"
+_BINARY_FORMATS = (  # each with the offset and the bytes that it is known by
+    ("Jepsen's binary store", 0, b"JEPSEN\0"),
+    ("a zip archive", 0, b"PK\x03\x04"),
+    ("a tar archive", 257, b"ustar\0"),
+    ("a tar archive", 257, b"ustar  \0"),
+    ("compressed by xz", 0, b"\xfd7zXZ\0"),
+    ("compressed by zstd", 0, b"\x28\xb5\x2f\xfd"),
+    ("compressed by bzip2", 4, b"1AY&SY"),
+    ("a SQLite database", 0, b"SQLite format 3\0"),
+    ("a program", 0, b"\x7fELF"),
+)
 _LOOKED_AT = 400  # bytes, for UTF-16 without a mark
 
 
@@ -49,6 +60,8 @@ def decode_text(raw: bytes, cap: Cap) -> str:
     if raw.startswith(GZIP_MARK):
         raw = _decompress(raw, cap)
     cap.check_size(len(raw))
+    if binary_format := name_binary_format(raw):
+        raise ValueError(f"it is no text, but {binary_format}")
     encoding = find_encoding(raw)
     try:
         text = raw.decode(encoding)
@@ -62,6 +75,11 @@ def decode_text(raw: bytes, cap: Cap) -> str:
     if "\0" in text:
         raise ValueError("it is no text: it holds zero bytes")
     return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def name_binary_format(raw: bytes) -> str | None:
+    """Return what a file is that begins with these bytes, such as `a zip archive`; None for no known binary format."""
+    return next((name for name, offset, mark in _BINARY_FORMATS if raw.startswith(mark, offset)), None)
 
 
 def find_encoding(raw: bytes) -> str:

@@ -11,10 +11,11 @@ from console.boundary.caps import HISTORY_EVENT
 from console.boundary.json_text import decode_json
 from console.consistency.checker import describe_act
 from console.consistency.history import History
-from console.consistency.history_text import HistoryError
+from console.consistency.history_text import HistoryError, find_history_file
 from console.model.consistency import Model, Operation, format_counts
 from console.model.exit_codes import ExitCode
 from console.model.own_process import pause_garbage_collection
+from console.model.text import clean_line
 
 from .common import CommandError, emit_json, print_table
 from .history_record import EXIT_CODE_BY_VERDICT, record
@@ -54,6 +55,8 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
 def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json: bool) -> int:
     """Judge the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
 
+    FILE may be the folder of a run, such as store/latest.
+
     Exit 0 valid, 1 violated, 2 the file cannot be read or is of another model, 6 unknown or not tested.
     """
     if initial is not None and model != Model.REGISTER:
@@ -62,6 +65,9 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
         raise CommandError("--negative-balances needs --model bank", ExitCode.USAGE)
     with pause_garbage_collection():  # it would walk through millions of operations again and again
         try:
+            if (found := find_history_file(file)) != file:
+                click.echo(f"checking {clean_line(found, 600)}", err=True)
+                file = found
             recorded = History(file, Model(model))
             judgement = recorded.judge(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from console.boundary.caps import HISTORY_EVENT, HISTORY_FILE, MAX_DEPTH
-from console.boundary.text_file import GZIP_MARK, find_encoding
+from console.boundary.text_file import GZIP_MARK, find_encoding, name_binary_format
 from console.model.text import clean_line
 
 from .edn import EdnError, decode_edn
@@ -24,6 +24,12 @@ _EDN_GAP = re.compile(r"(?:[\s,]|;[^\n]*\n)*+")
 _EDN_START = re.compile(r"(?:[\s\[(]|;[^\n]*+)*+(?:#[\w.$/-]+\s*)?\{\s*:")
 _TABLE_START = re.compile(r"\s*(?:\d+|:nemesis)\s+:(?:invoke|info)\s")
 _NOT_TEXT = re.compile("[\udc80-\udcff\0]")
+_CONTROL_BYTE = re.compile(rb"[\0-\x08\x0e-\x1a]")
+_RESULTS_START = re.compile(r"\s*\{(?:(?!:process\s).)*?:valid\?\s", re.DOTALL)
+_LOG_START = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\S*\s+(?:INFO|WARN)\s|(?:INFO|WARN)\s.*jepsen\.")
+# The names of the histories of Jepsen and of the console's own runs.
+_HISTORY_NAMES = ("history.edn", "history.edn.gz", "history*.jsonl", "history*.json", "history*.jsonl.gz")
+MAX_NAMED_FILES = 5
 _CLOSING_BY_OPENING = {"[": "]", "(": ")"}
 
 
@@ -31,12 +37,33 @@ class HistoryError(ValueError):
     """A file is no history; the message is one line with the place and the cause."""
 
 
+def find_history_file(path: Path) -> Path:
+    """Return the path itself, or the one history in the folder of a run. Raises HistoryError and OSError."""
+    if not path.is_dir():
+        return path
+    found = next(filter(None, (sorted(path.glob(name)) for name in _HISTORY_NAMES)), [])
+    if len(found) == 1:
+        return found[0]
+    if found:
+        names = clean_line(", ".join(file.name for file in found[:MAX_NAMED_FILES]), 300)
+        raise HistoryError(f"the folder has {len(found)} histories, such as {names}; name one")
+    example = path / "latest" if (path / "latest").is_dir() else "store/latest"
+    raise HistoryError(f"the folder has no history.edn or history*.jsonl; name the folder of one run, as {example}")
+
+
 def open_text(path: Path, files: ExitStack) -> IO[str]:
-    """Open a file in whatever encoding, also one that is packed by gzip. Raises OSError."""
+    """Open a file in whatever encoding, also one that is packed by gzip. Raises OSError and HistoryError."""
     raw: Any = files.enter_context(path.open("rb"))
     if raw.peek(2).startswith(GZIP_MARK):
         raw = files.enter_context(gzip.GzipFile(fileobj=raw))
-    encoding = find_encoding(raw.peek(400)[:400])
+    head = raw.peek(400)[:400]
+    encoding = find_encoding(head)
+    binary_format = name_binary_format(head)
+    if binary_format is None and encoding == "utf-8" and _CONTROL_BYTE.search(head):
+        binary_format = "a binary file"
+    if binary_format is not None:
+        remedy = "check the history.edn or history*.jsonl of that run, as a plain file or packed by gzip"
+        raise HistoryError(f"it is no text, but {binary_format}; {remedy}")
     return files.enter_context(io.TextIOWrapper(raw, encoding, "surrogateescape"))
 
 
@@ -90,6 +117,10 @@ class _ValueReader:
         self._read_block(HEAD_LENGTH)
         if _TABLE_START.match(self._text):
             raise ValueError("this is Jepsen's history.txt, a table for people; check the history.edn beside it")
+        if _RESULTS_START.match(self._text):
+            raise ValueError("this is Jepsen's results.edn, its own verdict; check the history.edn beside it")
+        if _LOG_START.match(self._text):
+            raise ValueError("this is a log, such as jepsen.log; check the history.edn beside it")
         if _EDN_START.match(self._text):
             self._decode = decode_edn
             self._gap = _EDN_GAP

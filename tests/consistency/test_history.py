@@ -122,8 +122,13 @@ def test_jepsens_forms(check: Any, rows: Any, model: str, code: int) -> None:
         (LINES.encode() + b'{"f": "\xe9"}', "line 7: it is not UTF-8"),
         ("[" * 100_000, "nested deeper"),
         (LINES * 2, "line 11: more than 10 events"),
+        (b"JEPSEN\0\0\0\1\x80", "but Jepsen's binary store; check the history.edn"),
+        (gzip.compress(b"run/".ljust(257, b"\0") + b"ustar\0"), "but a tar archive"),
+        (b"\xc0\xe8\x02\x05\xff", "but a binary file"),
+        ("{:perf {:valid? true},\n :op {:process 1}}", "results.edn, its own verdict"),
+        ("2024-01-05 10:00:00,123{GMT}\tINFO\t[main] jepsen.core: Running test", "this is a log"),
     ],
-    ids=range(17),
+    ids=range(22),
 )
 def test_what_cannot_be_read_is_one_line(check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history, "HISTORY_FILE", Cap(1_000_000, 10))
@@ -131,6 +136,19 @@ def test_what_cannot_be_read_is_one_line(check: Any, content: Any, cause: str, m
     assert code == 2
     assert cause in output
     assert output.count("\n") == 1
+
+
+def test_the_folder_of_a_run_stands_for_its_one_history(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def check_folder() -> tuple[int, str]:
+        return run_command(["history", "check", str(tmp_path)]), capsys.readouterr().err
+
+    assert "has no history.edn" in check_folder()[1]
+    (tmp_path / "history-1.jsonl").write_text(LINES)
+    assert check_folder() == (1, f"checking {tmp_path}/history-1.jsonl\n")
+    (tmp_path / "history-2.jsonl").write_text(LINES)
+    assert "history-1.jsonl, history-2.jsonl; name one" in check_folder()[1]
+    (tmp_path / "history.edn").write_text(EDN)
+    assert check_folder() == (1, f"checking {tmp_path}/history.edn\n")
 
 
 def test_a_written_history_is_judged_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
