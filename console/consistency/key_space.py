@@ -128,6 +128,8 @@ class KeySpace:
         row = self._rows.get(store)
         instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         instance = next((c for c in instances if row and c.service == row["component"]), None)
+        if row is not None and instance is None:
+            instance = await self._lab.find_added_store(row["addr"])
         if row is None or instance is None:
             raise PlatformError(f"no container is known for the store {row['addr'] if row else store}")
         return await open_store_endpoint(self._lab, instance, row["addr"])

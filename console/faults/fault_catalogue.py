@@ -415,7 +415,7 @@ _ALL_FAULTS = (
         family="control plane",
         title="Scale out and in",
         signature="PD lists one store more and copies replicas to it; on revert it is Offline until it is empty",
-        help="A new store like the target joins, and leaves again on revert. PD gives it replicas, and no leaders. "
+        help="A new store like the target joins, and leaves again on revert. PD gives it replicas, and few leaders. "
         "It runs until PD has moved every replica away; then its data and its tombstone are removed.",
         targets=(Role.STORE,),
         failure_type="resource",

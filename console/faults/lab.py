@@ -133,6 +133,10 @@ class Lab(ABC):
         """Return how many seconds the clock of a host is ahead of this machine's."""
         return 0.0
 
+    async def find_added_store(self, address: str) -> InstanceFacts | None:
+        """Return the store that `scale-out` runs at an address, where it is not listed. Raises PlatformError."""
+        return None
+
     async def find_scratch(self) -> ScratchRecord | None:
         """Return the record of this very cluster if it is a scratch lab, else None. Raises PlatformError."""
         return None

@@ -2,6 +2,8 @@
 
 The revert is PD's orderly removal. It never uses `force`, and the store runs until PD calls it a tombstone, which it
 does only when every replica has moved away (docs/facts/tikv.md 2.1, 3.6).
+
+An address can be used again, so it does not prove which of PD's stores is the new one: see `StoreIdentity`.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ import asyncio
 import json
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
 
@@ -35,13 +38,15 @@ from .lab import Lab, read_loop_time
 from .pd import admin as pd_admin
 from .store_status import read_config
 
+STORE_LABEL = "chaos-console-injection"  # of the new store in PD; its value is the id of the injection
 JOIN_TIMEOUT_S = 60.0
+START_ROUNDING_S = 2.0  # PD and Linux both tell a start in whole seconds
 POLL_S = 0.5
 NOTICE_S = 2.0  # for every console to see that the store has left PD, so that none takes its end for a kill
 # The new store must agree with the cluster in these. Nothing else is copied: a path would lead into another's folders.
 _COPIED_SETTINGS = {
     "storage": ("api-version", "enable-ttl", "engine"),
-    "security": ("ca-path", "cert-path", "key-path"),
+    "security": ("ca-path", "cert-path", "key-path", "cert-allowed-cn", "redact-info-log"),
     "raftstore": ("capacity",),
 }
 # TiKV's defaults are for a store that has its machine to itself.
@@ -81,6 +86,30 @@ class ListedStore(NamedTuple):
     address: str
     state: str
     replicas: int
+    injection: str  # the value of its `STORE_LABEL`; empty without one
+    started_s: int  # in Unix seconds, by its own clock
+
+
+@dataclass(frozen=True, slots=True)
+class StoreIdentity:
+    """The proof that a store in PD's list is the one that an injection has added.
+
+    That is its label. A store has none if PD takes only location labels, or if version 0.4.0 has added it. Such a store
+    must have the address, and must have started together with the process that the console has launched.
+    """
+
+    injection: str
+    address: str
+    is_labelled: bool
+    launched_s: float | None = None  # in Unix seconds, by the store's clock; None if no trace of its process is left
+
+    def matches(self, store: ListedStore) -> bool:
+        """Return whether this is the added store."""
+        if self.is_labelled or store.injection:
+            return store.injection == self.injection
+        if self.launched_s is None or store.address != self.address:
+            return False
+        return -START_ROUNDING_S <= store.started_s - self.launched_s <= JOIN_TIMEOUT_S
 
 
 class ScaleOut(FaultKind[LabT, JoinUndoT]):
@@ -105,21 +134,32 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
     async def is_store_left(self, lab: LabT, undo: JoinUndoT) -> bool:
         """Return whether the new store's process or data is there. Raises PlatformError."""
 
+    @abstractmethod
+    async def read_launch_time(self, lab: LabT, undo: JoinUndoT) -> float | None:
+        """Return when the new store was last launched, in Unix seconds; None if it is gone. Raises PlatformError."""
+
+    async def _identify_store(self, lab: LabT, undo: JoinUndoT) -> StoreIdentity:
+        if has_label(undo):
+            return StoreIdentity(undo["id"], undo["address"], is_labelled=True)
+        launched_s = await self.read_launch_time(lab, undo)
+        return StoreIdentity(undo["id"], undo["address"], is_labelled=False, launched_s=launched_s)
+
     async def apply(self, lab: LabT, undo: JoinUndoT) -> None:
         await finish_despite_cancel(self.start_store(lab, undo))
         deadline = read_loop_time() + JOIN_TIMEOUT_S
-        while (store := await _find_store(lab, undo["address"])) is None:
+        identity = await self._identify_store(lab, undo)
+        while (store := await _find_store(lab, identity)) is None:
             if end := await self.describe_end(lab, undo):
                 raise PlatformError(f"the new store has not joined: {end}")
             if read_loop_time() > deadline:
                 raise PlatformError(f"the new store has not joined within {JOIN_TIMEOUT_S:g} s")
             await asyncio.sleep(POLL_S)
-        # The console's own clients know only the stores that were there at their start, so this one is to lead nothing.
+        # The store is there for its replicas. With this weight it leads few regions, but elections ignore weights.
         await pd_admin.ask(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
 
     async def check_effect(self, lab: LabT, undo: JoinUndoT) -> str:
-        if (store := await _find_store(lab, undo["address"])) is None:
-            raise NoEffectError(f"PD lists no store at {undo['address']}")
+        if (store := await _find_store(lab, await self._identify_store(lab, undo))) is None:
+            raise NoEffectError(f"PD lists no new store at {undo['address']}")
         return f"PD lists the new store {store.id} at {store.address}"
 
     async def find_end(self, lab: LabT, undo: JoinUndoT) -> str:
@@ -127,14 +167,16 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         return f"the new store has ended: {end}" if end else ""
 
     async def revert(self, lab: LabT, undo: JoinUndoT) -> None:
-        store = await _find_store(lab, undo["address"])
+        identity = await self._identify_store(lab, undo)
+        store = await _find_store(lab, identity)
         if store is not None and store.state not in (*LEAVING_STATES, TOMBSTONE_STATE):
             undo["replicas"] = store.replicas
-        await take_out_store(lab, undo["address"], partial(self.stop_store, lab, undo))
+        await take_out_store(lab, identity, partial(self.stop_store, lab, undo))
 
     async def verify(self, lab: LabT, undo: JoinUndoT) -> list[Check]:
         stores = await _list_stores(lab)
-        own = next((store for store in stores if store.address == undo["address"]), None)
+        identity = await self._identify_store(lab, undo)
+        own = next(filter(identity.matches, stores), None)
         if own is not None and own.state != TOMBSTONE_STATE:
             return [Check(False, f"PD lists store {own.id} as {own.state}", final=False)]
         if await self.is_store_left(lab, undo):
@@ -142,10 +184,11 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         # Only the limit of the store that has left is this fault's.
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
         limits = f"PD has kept the limit of store {min(strays)}" if strays else "PD has kept no store limit for it"
-        return [
-            Check(True, _describe_departure(undo, own)),
-            Check(not strays, limits, final=False),
-        ]
+        checks = [Check(True, _describe_departure(undo, own)), Check(not strays, limits, final=False)]
+        for other in stores:
+            if other.address == undo["address"] and other != own:
+                checks.append(Check(True, f"store {other.id} at its address stays: nothing shows that it is the same"))
+        return checks
 
     def describe_revert(self, undo: JoinUndoT) -> str:
         return (
@@ -173,6 +216,10 @@ async def plan_join(lab: Lab, target: InstanceFacts, order: Order, address: str)
     members = map(read_mapping, read_list(read_mapping(await pd_admin.ask(lab, "GET", "/members")).get("members")))
     endpoints = [str(url).rpartition("://")[2] for member in members for url in read_list(member.get("client_urls"))]
     labels = (await lab.pd_queries.read_store_labels()).get(target.service, {})
+    replication = read_mapping(await pd_admin.ask(lab, "GET", "/config/replicate"))
+    # With this setting PD refuses a store that has any label beyond the location labels.
+    if str(replication.get("strictly-match-label")).lower() != "true":
+        labels = {**labels, STORE_LABEL: order.id}
     return {
         **build_undo(target),
         "id": order.id,
@@ -181,6 +228,11 @@ async def plan_join(lab: Lab, target: InstanceFacts, order: Order, address: str)
         "pd": ",".join(endpoints),
         "limits": dict(await _read_limits(lab)),
     }
+
+
+def has_label(undo: JoinUndo) -> bool:
+    """Return whether the new store is started with `STORE_LABEL`."""
+    return STORE_LABEL in undo["config"]
 
 
 def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> str:
@@ -195,16 +247,16 @@ def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> s
     return "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items())
 
 
-async def take_out_store(lab: Lab, address: str, stop: Callable[[], Awaitable[None]]) -> None:
+async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], Awaitable[None]]) -> None:
     """Take the next steps of a store's removal. Raises RevertUnderWayError until it is gone, and PlatformError.
 
     Args:
         stop: Ends the store and removes its data. It is called only when PD counts on it for no replica.
     """
-    store = await _find_store(lab, address)
+    store = await _find_store(lab, identity)
     if store is None:
         await stop()
-        store = await _find_store(lab, address)  # It may have joined in its last moment.
+        store = await _find_store(lab, identity)  # It may have joined in its last moment.
     if store is None:
         return
     if store.state != TOMBSTONE_STATE:
@@ -226,22 +278,30 @@ def _describe_departure(undo: JoinUndo, tombstone: ListedStore | None) -> str:
     return f"the new store{held} is gone with its data; its tombstone stays, as PD would remove another with it"
 
 
-async def _find_store(lab: Lab, address: str) -> ListedStore | None:
-    return next((store for store in await _list_stores(lab) if store.address == address), None)
+async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
+    return next(filter(identity.matches, await _list_stores(lab)), None)
 
 
 async def _list_stores(lab: Lab) -> list[ListedStore]:
     """Return all of PD's stores, tombstones too. Raises PlatformError: no answer must never pass for an empty list."""
     body = read_mapping(await pd_admin.ask(lab, "GET", "/stores?state=0&state=1&state=2"))
-    stores = []
-    for row in map(read_mapping, read_list(body.get("stores"))):
-        store = read_mapping(row.get("store"))
-        replicas = parse_whole(read_mapping(row.get("status")).get("region_count")) or 0
-        number = parse_whole(store.get("id")) or 0
-        stores.append(ListedStore(number, str(store.get("address")), str(store.get("state_name")), replicas))
+    stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:
         raise PlatformError("PD lists no store at all", away=True)
     return stores
+
+
+def _parse_store(row: Mapping[str, Any]) -> ListedStore:
+    store = read_mapping(row.get("store"))
+    labels = map(read_mapping, read_list(store.get("labels")))
+    return ListedStore(
+        id=parse_whole(store.get("id")) or 0,
+        address=str(store.get("address")),
+        state=str(store.get("state_name")),
+        replicas=parse_whole(read_mapping(row.get("status")).get("region_count")) or 0,
+        injection=next((str(label.get("value")) for label in labels if label.get("key") == STORE_LABEL), ""),
+        started_s=parse_whole(store.get("start_timestamp")) or 0,
+    )
 
 
 async def _read_limits(lab: Lab) -> Mapping[str, Any]:

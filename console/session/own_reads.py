@@ -105,7 +105,9 @@ class ReadingSupervisor:
         if store is None or store.pd is None:
             raise PlatformError(f"PD lists no store {store_id}")
         instance = self._sources.directory.instances.get(store.name)
-        if self._components.actor is not None and instance is not None:
-            return await open_store_endpoint(self._components.actor.lab, instance, store.pd.address)
+        if (actor := self._components.actor) is not None:
+            instance = instance or await actor.lab.find_added_store(store.pd.address)
+            if instance is not None:
+                return await open_store_endpoint(actor.lab, instance, store.pd.address)
         host, port = split_address(store.pd.address)
         return Endpoint(store.name, host, port or STORE_PORT, (store.pd.address,))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tomllib
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +15,7 @@ from console.detect.crashes import OrderedEnd, list_crashes
 from console.experiments.runs.experiment import run_experiment
 from console.faults.kind import RevertUnderWayError
 from console.faults.revert_procedure import revert_one
+from console.faults.scale_out import _format_config
 from console.model.cluster import Cluster
 from console.model.crash import Crash, LastWords
 from console.model.experiment import Status
@@ -164,6 +166,47 @@ async def test_a_store_that_holds_replicas_is_never_stopped(bed: SimBed, hand: H
     assert bed.server.call(list_states) == [StoreState.UP] * 3
     assert bed.server.call(lambda world: {len(region.peers) for region in world.raft.regions.values()}) == {3}
     assert await bed.list_helpers() == []
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_labelled", [True, False])
+async def test_a_store_that_has_taken_the_address_stays(bed: SimBed, hand: Hand, is_labelled: bool) -> None:
+    def replace_store(world: World) -> None:
+        added = world.pd.stores.metas[max(world.stores)]
+        added.state = StoreState.TOMBSTONE
+        successor = StoreMeta(9001, added.address, added.status_address)
+        successor.start_wall = added.start_wall + (0 if is_labelled else 3600)
+        world.pd.stores.metas = {9001: successor, **world.pd.stores.metas}
+
+    set_strict_labels(bed, is_on=not is_labelled)
+    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    bed.server.call(replace_store)
+    (row,) = await hand.actor.lab.engine.list_containers({"chaos-console.store-address": None})
+    await remove_helper(hand.actor.lab, row)  # the sweep
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert result.outcome is Outcome.COMPLETE, result.detail
+    assert "store 9001 at its address stays" in result.verified[-1]
+    assert bed.server.call(list_states) == [StoreState.UP] * 4
+
+
+def set_strict_labels(bed: SimBed, *, is_on: bool) -> None:
+    values = {"replication.strictly-match-label": json.dumps(is_on)}
+    bed.server.call(lambda world: world.pd.config.update_values(values))
+
+
+@pytest.mark.thorough
+async def test_a_store_without_the_label_is_reached_and_leaves(bed: SimBed, hand: Hand) -> None:
+    set_strict_labels(bed, is_on=True)
+    injection = await hand.inject_or_fail("scale-out", "tikv1")
+    assert bed.server.call(lambda world: world.pd.stores.metas[max(world.stores)].labels) == {"host": "tikv1"}
+    assert (await hand.actor.lab.find_added_store("tikv3:20160")).service == "tikv3"
+    (result,) = await hand.actor.revert_injections([injection.id])
+    assert (result.outcome, bed.server.call(list_states)) == (Outcome.COMPLETE, [StoreState.UP] * 3), result.detail
+
+
+def test_the_new_store_is_protected_like_its_target() -> None:
+    security = {"ca-path": "ca.pem", "cert-allowed-cn": ["tidb"], "redact-info-log": "marker"}
+    assert tomllib.loads(_format_config({"security": security}, {}))["security"] == security
 
 
 async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand: Hand) -> None:

@@ -7,6 +7,7 @@ import copy
 import re
 import time
 from collections.abc import AsyncIterator, Iterable
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -26,6 +27,8 @@ from .engine.project import ComponentMap, ComposeProject
 from .source import DockerSource
 
 CLOCK_CACHE_S = 60.0
+LAB_LABEL = "chaos-console.lab"
+ADDRESS_LABEL = "chaos-console.store-address"  # on the container of a store that `scale-out` has added
 # The parts of a container's configuration that a fault may change.
 _REVERTED_LIMITS = (
     "Memory",
@@ -104,6 +107,13 @@ class DockerLab(Lab):
         if record is None or not any(c.id in record.instances for c in await self.list_instances()):
             return None
         return record
+
+    async def find_added_store(self, address: str) -> InstanceFacts | None:
+        for engine in self.compose.engines.values():
+            for row in await engine.list_containers({ADDRESS_LABEL: address, LAB_LABEL: self.id}):
+                if (found := await self.compose.inspect_container(str(row["Id"]), engine)) is not None:
+                    return replace(found, service=address.partition(":")[0])
+        return None
 
     async def count_cores(self) -> int | None:
         return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))

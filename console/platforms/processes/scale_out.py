@@ -24,7 +24,7 @@ from console.tikv.address import join_address, split_address
 from console.tikv.last_words import find_last_words
 
 from . import discovery, launch
-from .discovery import ADDED_STORE_PREFIX, LocalServer
+from .discovery import ADDED_STORE_PREFIX, LOOPBACK_HOST, LocalServer
 from .lab import MAX_LOG_BYTES, ProcessLab
 from .local import LocalLab
 from .log_files import read_local_end
@@ -62,13 +62,14 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         except PlatformError as error:
             raise PlatformError(f"no store like {target.service} can be started: {error}") from error
         host, _ = split_address(model.instance.dialled[0])
+        status_host, _ = split_address(model.instance.status)
         ports = (await asyncio.to_thread(choose_ports, ScratchSpec()))["tikv0"]
         join = await plan_join(lab, target, order, join_address(host, ports.client))
         folder = os.path.join(place, f"{ADDED_STORE_PREFIX}{order.id}")
         command = (
             model.command[0],
             f"--addr={join['address']}",
-            f"--status-addr={join_address(host, ports.second)}",
+            f"--status-addr={join_address(status_host or LOOPBACK_HOST, ports.second)}",
             f"--pd-endpoints={join['pd']}",
             f"--data-dir={folder}/data",
             f"--config={folder}/tikv.toml",
@@ -95,6 +96,14 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         log = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES)
         words = find_last_words(log.text.splitlines()) if log else None
         return words.summary if words else "its process is gone"
+
+    async def read_launch_time(self, lab: ProcessLab, undo: ProcessJoinUndo) -> float | None:
+        for process in await asyncio.to_thread(_find_processes, undo):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                return process.create_time()
+        # Its configuration was written right before its launch.
+        config = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.toml", 0, 0)
+        return config.written_s if config else None
 
     async def is_store_left(self, lab: ProcessLab, undo: ProcessJoinUndo) -> bool:
         has_folder = await asyncio.to_thread(run_as, _read_owner(undo), '[ ! -e "$1" ] || echo yes', [undo["folder"]])

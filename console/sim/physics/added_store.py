@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 BALANCE_PERIOD_S = 4.0  # PD's default limit lets a store get 15 replicas a minute
 _STORE_COMMAND = re.compile(r"tikv-server .*--advertise-addr=([\w.-]+):20160")
+_LABEL_SETTING = re.compile(r'^server\.labels\."([^"]+)" = "([^"]*)"$', re.MULTILINE)  # its file is in a variable
 
 
 def add_store_if_new(world: World, container: SimContainer) -> None:
@@ -24,6 +25,7 @@ def add_store_if_new(world: World, container: SimContainer) -> None:
         return
     node = StoreNode(world.kernel, world.engine, max(world.stores) + 1, found[1])
     node.container = container
+    node.labels = dict(_LABEL_SETTING.findall("\n".join(container.env)))
     node.pd = world.pd
     node.raft = world.raft
     node.on_join.append(lambda _: _move_replica(world, node))

@@ -38,6 +38,7 @@ STORE_ID = (
 RECORDS_FOLDER = Path(TIKV_FLAGS.get("--data-dir", "/data")) / "records"
 BEAT_S, COPY_S = float(os.environ.get("BEAT_S", "1")), 1.0
 STORE_LABELS = dict(w.partition("=")[::2] for w in TIKV_FLAGS.get("--labels", "").split(",") if w)
+STORE_LABELS |= re.findall(r'server\.labels\."(.+)" = "(.*)"', os.environ.get("CHAOS_CONSOLE_TIKV_TOML", ""))
 RAFT_SETTINGS: dict[str, object] = {"raft-log-gc-count-limit": 196_608}
 START_TIME = int(time.time())
 BRIEF_S, STUBBORN = 0.6, "STANDIN_STUBBORN" in os.environ

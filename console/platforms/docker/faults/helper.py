@@ -18,11 +18,10 @@ from console.model.fault import Availability
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
-from ..lab import DockerLab
+from ..lab import LAB_LABEL, DockerLab
 
 HELPER_IMAGE = "chaos-console/nettools:1"
 BUILD_IMAGE_HINT = "`chaos-console dev nettools` builds it on the engine"
-LAB_LABEL = "chaos-console.lab"
 READY_TIMEOUT_S = 12.0
 EXTRA_LIFETIME_S = 8.0  # the helper ends by itself this long after the end of its injection
 ONE_SHOT_TIMEOUT_S = 8.0

@@ -19,7 +19,7 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
-from ..lab import DockerLab
+from ..lab import LAB_LABEL, DockerLab
 from . import helper
 from .scale_out import remove_helper
 
@@ -116,7 +116,7 @@ def _read_name(row: Mapping[str, Any]) -> str:
 
 
 async def _list_helper_rows(lab: DockerLab) -> list[dict[str, Any]]:
-    return await lab.engine.list_containers({HELPER_LABEL: None, helper.LAB_LABEL: lab.id})
+    return await lab.engine.list_containers({HELPER_LABEL: None, LAB_LABEL: lab.id})
 
 
 def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:

@@ -7,25 +7,27 @@ import re
 import shlex
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, cast
+from typing import Any, NotRequired, cast
 
+from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Order
-from console.faults.scale_out import JoinUndo, ScaleOut, plan_join, take_out_store
+from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import STORE_PORT
+from console.tikv.command_line import find_bound_port
 from console.tikv.last_words import find_last_words
 
-from ..lab import DockerLab
+from ..lab import ADDRESS_LABEL, DockerLab
 from . import second_container
 from .data import STORE_MEMORY_BYTES
 from .helper import build_helper_name
 
 STORE_ROLE = "store"
-ADDRESS_LABEL = "chaos-console.store-address"  # by which a sweep takes the store out of PD without a journal
+LABELLED_LABEL = "chaos-console.store-is-labelled"  # it tells a sweep, which has no journal, how PD shows the store
 CONFIG_VARIABLE = "CHAOS_CONSOLE_TIKV_TOML"
 CONFIG_FILE = "/tmp/chaos-console.toml"  # noqa: S108 - in the container
 LOG_LINES = 40
@@ -34,6 +36,8 @@ _PROGRAM_PATTERN = re.compile(r"[\w./-]*tikv-server\b")
 
 class ContainerJoinUndo(JoinUndo, second_container.SecondContainerUndo):
     """The plan of a store that joins as a container."""
+
+    published: NotRequired[dict[str, str]]  # the host's address by port, where the target publishes its own
 
 
 class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
@@ -66,12 +70,16 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         container["entrypoint"] = ["/bin/sh", "-c"]
         container["command"] = [f'printf %s "${CONFIG_VARIABLE}" >{CONFIG_FILE} && exec {shlex.join(words)}']
         container["env"] = [*container["env"], f"{CONFIG_VARIABLE}={join['config']}"]
-        return cast("ContainerJoinUndo", {**container, **join})
+        return cast("ContainerJoinUndo", {**container, **join, "published": await _plan_published(lab, target)})
 
     async def start_store(self, lab: DockerLab, undo: ContainerJoinUndo) -> None:
         name, _, _ = undo["address"].partition(":")
         labels = {ADDRESS_LABEL: undo["address"]}
-        await second_container.start_container(lab, undo, STORE_ROLE, STORE_MEMORY_BYTES, alias=name, labels=labels)
+        if has_label(undo):
+            labels[LABELLED_LABEL] = "true"
+        await second_container.start_container(
+            lab, undo, STORE_ROLE, STORE_MEMORY_BYTES, alias=name, labels=labels, published=undo.get("published", {})
+        )
 
     async def stop_store(self, lab: DockerLab, undo: ContainerJoinUndo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], STORE_ROLE))
@@ -86,6 +94,9 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         words = find_last_words(log.splitlines())
         return words.summary if words else f"it exited with code {state.get('ExitCode')}"
 
+    async def read_launch_time(self, lab: DockerLab, undo: ContainerJoinUndo) -> float | None:
+        return await _read_start(lab, build_helper_name(undo["id"], STORE_ROLE))
+
     async def is_store_left(self, lab: DockerLab, undo: ContainerJoinUndo) -> bool:
         return bool(await lab.engine.list_containers({HELPER_LABEL: undo["id"]}))
 
@@ -93,10 +104,30 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
 async def remove_helper(lab: DockerLab, row: Mapping[str, Any]) -> None:
     """Remove a helper that the engine lists. A store among them leaves PD first. Raises PlatformError."""
     remove = partial(lab.engine.remove, str(row["Id"]))
-    if address := (row.get("Labels") or {}).get(ADDRESS_LABEL):
-        await take_out_store(lab, str(address), remove)
-    else:
+    labels = read_mapping(row.get("Labels"))
+    if ADDRESS_LABEL not in labels:
         await remove()
+        return
+    identity = StoreIdentity(
+        injection=str(labels.get(HELPER_LABEL)),
+        address=str(labels[ADDRESS_LABEL]),
+        is_labelled=LABELLED_LABEL in labels,
+        launched_s=await _read_start(lab, str(row["Id"])),
+    )
+    await take_out_store(lab, identity, remove)
+
+
+async def _read_start(lab: DockerLab, container: str) -> float | None:
+    facts = await lab.compose.inspect_container(container, lab.engine)
+    return facts.started_s if facts else None
+
+
+async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, str]:
+    """Publish the port of clients as widely as the target does: the new store may lead keys of the console's own."""
+    port = find_bound_port(target.command, "--addr") or STORE_PORT
+    ports = read_mapping(read_mapping((await lab.engine.inspect(target.id)).get("NetworkSettings")).get("Ports"))
+    bindings = read_list(ports.get(f"{port}/tcp"))
+    return {f"{STORE_PORT}/tcp": str(read_mapping(bindings[0]).get("HostIp", ""))} if bindings else {}
 
 
 async def _choose_name(lab: DockerLab, order: Order) -> str:

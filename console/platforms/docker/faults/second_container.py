@@ -59,6 +59,7 @@ async def start_container(
     *,
     alias: str = "",
     labels: Mapping[str, str] = EMPTY_MAPPING,
+    published: Mapping[str, str] = EMPTY_MAPPING,
 ) -> None:
     """Create and start the container. Raises EngineError.
 
@@ -66,6 +67,7 @@ async def start_container(
         memory: Its limit in bytes, swap included.
         alias: A further name on its network.
         labels: Further labels.
+        published: For each port that is to be published, the host's address. The engine chooses the number.
     """
     name = build_helper_name(undo["id"], role)
     body: dict[str, Any] = {
@@ -81,6 +83,9 @@ async def start_container(
             "LogConfig": {"Type": "json-file", "Config": {"max-size": "256k", "max-file": "1"}},
         },
     }
+    if published:
+        body["ExposedPorts"] = {port: {} for port in published}
+        body["HostConfig"]["PortBindings"] = {port: [{"HostIp": ip, "HostPort": ""}] for port, ip in published.items()}
     if alias:
         body["NetworkingConfig"] = {"EndpointsConfig": {undo["network"]: {"Aliases": [alias]}}}
     await lab.engine.create(name, undo["image"], undo["command"], body)

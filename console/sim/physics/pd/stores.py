@@ -173,6 +173,7 @@ class PdStores:
         meta = self.metas.get(node.id)
         if meta is None:
             meta = self.metas[node.id] = StoreMeta(node.id, node.address, node.status_address)
+        meta.labels = {**meta.labels, **node.labels}
         meta.start_wall = node.started_wall
         return meta
 

@@ -62,6 +62,7 @@ class StoreNode:
         self.slow_score = SlowScore(kernel, self.disk, self.send_heartbeat_now)
         self.meters = Meters()
         self.counters = StoreCounters()
+        self.labels: dict[str, str] = {}  # of its configuration file
         self.pd_failures = 0
         self._generation = 0
         self._next_heartbeat = 0.0
