@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import click
 
+from console.boundary import caps
+from console.boundary.text_file import read_file
+from console.boundary.toml_text import decode_toml
 from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
-from console.faults.scratch.record import ScratchRecord, find_standing_record, read_record
+from console.faults.scratch.record import ScratchRecord, check_records, find_standing_record, read_record
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
-from console.model.scratch import ScratchSpec, ScratchSpecError
+from console.model.scratch import CONFIG_OPTIONS, ScratchSpec, ScratchSpecError, convert_config
 from console.model.text import clean_line, pluralize
 from console.session import scratch_labs
 from console.session.options import Options
@@ -23,6 +27,7 @@ from console.storage import StorageError
 from .common import CommandError, F
 
 PROCESS_PLATFORM = "processes"
+MAX_KEY_LIST_LENGTH = 4000
 
 
 def place_options(command: F) -> F:
@@ -35,6 +40,27 @@ def place_options(command: F) -> F:
         flag_value="",
         help="Run the scratch lab as bare processes, from pd-server and tikv-server in DIR or of TiUP.",
     )(command)
+
+
+def read_config_file(path: Path, kind: str) -> list[str]:
+    """Return the settings in a file of `tikv` or `pd`, and print the keys that are left out. Raises CommandError."""
+    name = clean_line(path, 300)
+    try:
+        converted = convert_config(decode_toml(read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE), kind)
+    except ScratchSpecError as error:
+        raise CommandError(f"{name}: {error}", ExitCode.USAGE) from error
+    except (OSError, ValueError) as error:
+        cause = clean_line(getattr(error, "strerror", None) or error, 300)
+        remedy = f"{CONFIG_OPTIONS[kind]} takes the {kind}.toml of a server, and --set a single key"
+        raise CommandError(f"{name}: {cause} ({remedy})", ExitCode.USAGE) from error
+    _print_left_out(name, converted.outward_keys, "a scratch lab chooses its own files, addresses and security")
+    _print_left_out(name, converted.unsupported_keys, "--set could not express them")
+    return converted.settings
+
+
+def _print_left_out(file: str, keys: Sequence[str], reason: str) -> None:
+    if keys:
+        click.echo(f"{file}: left out, because {reason}: {clean_line(', '.join(keys), MAX_KEY_LIST_LENGTH)}", err=True)
 
 
 def build_request(spec: ScratchSpec, programs: str | None, *, in_docker: bool) -> ScratchRequest:
@@ -125,6 +151,8 @@ async def remove_scratch_labs(name: str | None) -> bool:
             for line in await scratch_labs.remove_lab(record.name):
                 click.echo(f"  {clean_line(line, 600)}")
             names.append(record.name)
+        if not names:  # The caller would go on to remove another lab.
+            check_records(name)
     for removed in names:
         click.echo(f"the scratch lab {removed} is removed, with its data")
     return bool(names)

@@ -6,7 +6,7 @@ import json
 import math
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -14,17 +14,28 @@ from .text import clean_line
 
 DEFAULT_STORES = 3
 MAX_STORES = 9
-MAX_SETTINGS = 100
+MAX_SETTINGS = 2000  # a file with every key of TiKV has about 700
 MAX_SETTING_LENGTH = 500
 MEMBER_NAMES = ("pd0", "pd1", "pd2")
 MAX_REPLICAS = 3
+NIGHTLY = "nightly"
 SETTING_FORM = "[SERVER:]KEY=VALUE"
 VERSION_PATTERN = re.compile(r"v?\d{1,3}\.\d{1,3}\.\d{1,3}(?:-[\w.-]{1,40})?|nightly", re.ASCII)
 _SETTING_PATTERN = re.compile(r"(?:(\w+):)?([\w-]+(?:\.[\w-]+)*)=(.+)", re.ASCII)
 # Such a key could lead a server to files or servers that are not the lab's, and an experiment file may be a stranger's.
 _OUTWARD_KEY_PATTERN = re.compile(
-    r"(?:^|[.-])(?:dir|path|file|filename|addr|address|urls?|endpoints?|join|initial-cluster)$|^security\."
+    r"(?:^|[.-])(?:dir|dirname|directory|folder|home|path|file|filename|addr|address|host|urls?|endpoints?|join)$"
+    r"|^(?:security|backup\.hadoop)\.|^initial-cluster|^(?:name|force-new-cluster|pd-server\.metric-storage)$"
 )
+# A later version may have further such keys, so a value counts too if it looks like a path, a URL or `host:port`.
+_PLACE_PATTERN = re.compile(r"[/\\]|^(?:~|\.\.?$)|^(?:[\w.-]*[A-Za-z.][\w.-]*|\[.*\])?:\d+$")
+_LABEL_KEY_PATTERN = re.compile(r"server\.labels\.[^.]+|replication\.(?:location-labels|isolation-level)")
+_BARE_KEY_PATTERN = re.compile(r"[\w-]+", re.ASCII)
+CONFIG_OPTIONS = {"tikv": "--config", "pd": "--pd-config"}
+_OWN_TOP_KEYS = {
+    "tikv": {"storage", "raftstore", "rocksdb", "raftdb", "raft-engine", "readpool", "server", "coprocessor"},
+    "pd": {"schedule", "replication", "pd-server", "dashboard", "client-urls", "peer-urls", "initial-cluster", "lease"},
+}
 # The defaults fit three stores and three members into two cores and a few gigabytes.
 _STORE_DEFAULTS: Mapping[str, object] = {
     "memory-usage-limit": "1500MB",
@@ -55,6 +66,24 @@ class ServerSetting(NamedTuple):
     key: str  # with dots between its tables
     value: object
 
+    @property
+    def leads_outside(self) -> bool:
+        """Whether it could lead a server to files or servers that are not the lab's."""
+        key = self.key.lower().replace("_", "-")
+        if _LABEL_KEY_PATTERN.fullmatch(key):
+            return False
+        values = self.value if isinstance(self.value, list) else [self.value]
+        has_place = any(isinstance(value, str) and _PLACE_PATTERN.search(value) for value in values)
+        return has_place or _OUTWARD_KEY_PATTERN.search(key) is not None
+
+
+class ConvertedConfig(NamedTuple):
+    """A configuration file as settings, with the keys that are left out."""
+
+    settings: list[str]  # each in the form of `SETTING_FORM`
+    outward_keys: list[str]  # they name files or addresses, or belong to `security`
+    unsupported_keys: list[str]  # no setting can express them, such as a list of tables
+
 
 @dataclass(frozen=True, slots=True)
 class ScratchSpec:
@@ -82,7 +111,7 @@ class ScratchSpec:
     @property
     def tag(self) -> str:
         """The version as images and TiUP spell it; empty without one."""
-        return self.version if self.version in ("", "nightly") else "v" + self.version.removeprefix("v")
+        return self.version if self.version in ("", NIGHTLY) else "v" + self.version.removeprefix("v")
 
     def check(self) -> None:
         """Raise ScratchSpecError unless a lab can be made of this."""
@@ -93,6 +122,10 @@ class ScratchSpec:
         if len(self.settings) > MAX_SETTINGS:
             raise ScratchSpecError(f"a scratch lab takes at most {MAX_SETTINGS} settings")
         for setting in map(parse_setting, self.settings):
+            if setting.leads_outside:
+                raise ScratchSpecError(
+                    f"{setting.key} cannot be set: a scratch lab chooses its own files and addresses"
+                )
             if setting.servers not in ("tikv", "pd", *self.server_names):
                 names = ", ".join(self.server_names)
                 raise ScratchSpecError(f"the lab has no server {setting.servers!r}; there are tikv, pd, {names}")
@@ -103,8 +136,11 @@ class ScratchSpec:
                 raise ScratchSpecError(f"a key of {name} is set both as a value and as a table") from error
 
     def list_chosen(self, server: str) -> dict[str, object]:
-        """Return the values that the settings give to one server. Its own settings win over those of its kind."""
-        parsed = [parse_setting(text) for text in self.settings]
+        """Return the values that the settings give to one server. Its own settings win over those of its kind.
+
+        The stored lab of an earlier version may have a setting that `check` refuses. No server gets that.
+        """
+        parsed = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
         kind = "pd" if server in MEMBER_NAMES else "tikv"
         return {s.key: s.value for servers in (kind, server) for s in parsed if s.servers == servers}
 
@@ -136,15 +172,49 @@ def parse_lab_block(block: object) -> ScratchSpec:
     return spec
 
 
+def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
+    """Return the values of a configuration file of `tikv` or `pd` as settings. Raises ScratchSpecError."""
+    other = "pd" if kind == "tikv" else "tikv"
+    if foreign := sorted(tables.keys() & _OWN_TOP_KEYS[other]):
+        raise ScratchSpecError(f"{foreign[0]} is a key of {other}-server, whose file goes with {CONFIG_OPTIONS[other]}")
+    converted = ConvertedConfig([], [], [])
+    for path, value in _flatten_tables(tables):
+        key = ".".join(part if _BARE_KEY_PATTERN.fullmatch(part) else json.dumps(part) for part in path)
+        text = f"{kind}:{key}={json.dumps(value, default=str)}"
+        if ServerSetting(kind, key, value).leads_outside:
+            converted.outward_keys.append(key)
+        elif _is_read_back(text, value):
+            converted.settings.append(text)
+        else:
+            converted.unsupported_keys.append(key)
+    return converted
+
+
+def _flatten_tables(
+    table: Mapping[str, object], above: tuple[str, ...] = ()
+) -> Iterator[tuple[tuple[str, ...], object]]:
+    for name, value in table.items():
+        if isinstance(value, Mapping):
+            yield from _flatten_tables(value, (*above, name))
+        else:
+            yield (*above, name), value
+
+
+def _is_read_back(text: str, value: object) -> bool:
+    try:
+        return parse_setting(text).value == value
+    except ScratchSpecError:
+        return False
+
+
 def parse_setting(text: str) -> ServerSetting:
     """Read `tikv0:raftstore.KEY=VALUE`. Without a server it is for all stores. Raises ScratchSpecError."""
     found = _SETTING_PATTERN.fullmatch(text)
     if found is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
-        raise ScratchSpecError(f"the setting {clean_line(text, 80)!r} is not {SETTING_FORM}, as in {example}")
+        hint = "; `up --config` takes a file" if text.endswith(".toml") else ""
+        raise ScratchSpecError(f"the setting {clean_line(text, 80)!r} is not {SETTING_FORM}, as in {example}{hint}")
     servers, key, value = found.groups()
-    if _OUTWARD_KEY_PATTERN.search(key.lower()):
-        raise ScratchSpecError(f"{key} cannot be set: a scratch lab chooses its own files and addresses")
     return ServerSetting(servers or "tikv", key, _parse_value(key, value))
 
 

@@ -71,6 +71,8 @@ async def run_temporary_lab(request: ScratchRequest, tell: ProgressListener) -> 
 
 
 async def _build_first(record: ScratchRecord, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+    for warning in lifecycle.get_host(record).list_warnings():
+        tell(f"warning: {warning}")
     write_record(record)  # Only a lab that has a record is ever removed.
     await _audit("scratch-up", record.name, platform=record.platform, programs=record.programs, **asdict(record.spec))
     async with lock_lab(record.name):
@@ -78,7 +80,7 @@ async def _build_first(record: ScratchRecord, tell: ProgressListener, timeout_s:
 
 
 async def remove_lab(name: str) -> list[str]:
-    """Revert the faults of a lab, and remove it with its data. Returns a line for each revert.
+    """Revert the faults of a lab, and remove it with its data. Returns a line for each revert, and for what stays.
 
     Raises PlatformError, StorageError, OSError.
     """
@@ -87,10 +89,10 @@ async def remove_lab(name: str) -> list[str]:
         # A rule of the firewall or a limit would outlive the servers.
         lines = await revert_faults_of(name, "the lab is removed")
     finally:
-        await lifecycle.destroy_lab(name)
+        kept = await lifecycle.destroy_lab(name)
     await close_removed_lab(name, with_data=True)
     await _audit("scratch-down", name)
-    return lines
+    return [*lines, *kept]
 
 
 async def remove_abandoned_labs() -> list[str]:

@@ -32,8 +32,19 @@ def test_a_server_gets_its_own_settings_over_those_of_its_kind() -> None:
         ({"set": ["storage=1"]}, "as a value and as a table"),
         ({"set": ['storage={data-dir = "/srv"}']}, "takes a number"),
         *(({"set": [f"{key}=x"]}, "its own files") for key in ("raft-engine.dir", "pd.endpoints", "pd:join")),
+        *(({"set": [f"{key}=x"]}, "its own files") for key in ("titan.dirname", "a.plugin-directory", "a.wal_dir")),
+        *(({"set": [f"a.b={value}"]}, "its own files") for value in ("/srv", '["\\u002fsrv"]', "..", "db1:2379")),
     ],
 )
 def test_a_mistake_is_named(block: dict[str, object], message: str) -> None:
     with pytest.raises(ScratchSpecError, match=message):
         parse_lab_block(block)
+
+
+def test_a_label_may_look_like_a_place() -> None:
+    parse_lab_block({"set": ["server.labels.host=rack/7", "rocksdb.max-open-files=100"]})
+
+
+def test_a_stored_setting_that_leads_outside_reaches_no_server() -> None:
+    stored = ScratchSpec(settings=("rocksdb.titan.dirname=/srv", "rocksdb.titan.enabled=true"))
+    assert tomllib.loads(stored.format_config("tikv0"))["rocksdb"]["titan"] == {"enabled": True}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
 import shutil
@@ -22,11 +23,18 @@ from console.faults.scratch import lifecycle
 from console.faults.scratch.evidence import get_evidence_folder, read_ruined_logs
 from console.faults.scratch.kinds import RUINING_KINDS
 from console.faults.scratch.lifecycle import ScratchRequest
-from console.faults.scratch.record import ScratchRecord, find_standing_record, list_records, read_record, use_lab
+from console.faults.scratch.record import (
+    ScratchRecord,
+    find_standing_record,
+    list_records,
+    make_lab_folder,
+    read_record,
+    use_lab,
+)
 from console.model.fault import InjectionRequest
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
-from console.platforms.processes.scratch_host import ProcessScratchHost, get_data_folder
+from console.platforms.processes.scratch_host import ProcessScratchHost, build_command, get_data_folder
 from console.session import scratch_labs
 from console.session.live import Session
 from console.settings import get_state_dir
@@ -131,6 +139,97 @@ async def test_the_programs_of_tiup_are_the_newest_or_those_of_the_version(
     assert "/tikv/v8.5.9/" in (await host.choose_place("", ScratchSpec(version="8.5.9"), "")).programs["tikv"]
     with pytest.raises(PlatformError, match=r"tiup install pd:v8\.5\.11 tikv:v8\.5\.11"):
         await host.choose_place("", ScratchSpec(version="v8.5.11"), "")
+
+
+async def test_nightly_builds_may_differ_and_come_after_releases(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def find_versions(version: str) -> list[str]:
+        place = await ProcessScratchHost().choose_place("", ScratchSpec(version=version), "")
+        return [Path(program).parent.name for program in place.programs.values()]
+
+    monkeypatch.setenv("TIUP_HOME", str(tmp_path))
+    nightlies = ["v9.0.0-nightly-20260503", "v9.0.0-nightly-20260504"]
+    for kind, version in zip(("pd", "tikv"), nightlies, strict=True):
+        write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
+    assert await find_versions("") == nightlies
+    for kind, version in itertools.product(("pd", "tikv"), ("v8.5.0", "v8.5.0-pre")):
+        write_programs(tmp_path / "components" / kind / version, f"{kind}-server")
+    assert (await find_versions(""), await find_versions("nightly")) == (["v8.5.0"] * 2, nightlies)
+    with pytest.raises(PlatformError, match=f"it has pd:{nightlies[0]}"):
+        await find_versions("7.1.0")
+
+
+def start_small_lab(programs: Path) -> ScratchRecord:
+    assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1"]) == 0
+    return find_standing_record()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_link_kept", [True, False])
+def test_down_ends_servers_that_were_started_by_another_path(
+    programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_link_kept: bool
+) -> None:
+    get_state_dir().mkdir(mode=0o700, parents=True, exist_ok=True)
+    link = tmp_path / "link"
+    link.symlink_to(get_state_dir())
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr(ScratchRecord, "folder", property(lambda record: link / "scratch" / record.name))
+        record = start_small_lab(programs)
+    servers = [p for p in psutil.process_iter(["cmdline"]) if f"{link}/scratch" in " ".join(p.info["cmdline"] or ())]
+    if not is_link_kept:
+        link.unlink()
+    tool = [sys.executable, "-c", "input()", f"--data-dir={get_data_folder(record, 'tikv0')}"]
+    with subprocess.Popen(tool, stdin=subprocess.PIPE) as bystander:
+        assert (len(servers), run(["down"]), bystander.poll()) == (4, 0, None)
+        bystander.communicate(b"\n")
+    assert all(not p.is_running() or p.status() == psutil.STATUS_ZOMBIE for p in servers)
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
+def test_root_ends_the_servers_of_a_user_and_not_those_who_imitate_them(programs: Path) -> None:
+    record = start_small_lab(programs)
+    os.chown(record.folder, 4001, 4001)
+    command = ["/bin/sh", "-c", "read line", *build_command(record, "tikv0")]
+    with (
+        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4001) as server,
+        subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4002) as imitator,
+    ):
+        assert (run(["down"]), server.poll(), imitator.poll()) == (0, -signal.SIGKILL, None)
+
+
+def test_down_turns_to_no_other_lab_over_a_damaged_record(capsys: pytest.CaptureFixture[str]) -> None:
+    (make_lab_folder("scratch-000000") / "lab.json").write_text("{")
+    assert run(["down"]) == 6
+    assert "lab.json is damaged" in capsys.readouterr().err
+
+
+def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
+    for uid, warnings in ((0, 1), (1000, 0)):
+        monkeypatch.setattr(os, "geteuid", lambda uid=uid: uid)
+        assert len(ProcessScratchHost().list_warnings()) == warnings
+
+
+@pytest.mark.thorough
+async def test_nothing_behind_a_link_is_changed(programs: Path, tmp_path: Path) -> None:
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    async with open_scratch(programs) as (session, record):
+        linked = [get_data_folder(record, "tikv0") / "raft-engine", get_data_folder(record, "tikv1")]
+        for path in (*linked, record.folder / "tikv0.toml"):
+            path.symlink_to(path.rename(outside / path.name))
+        (outside / "tikv0.toml").write_text("# changed by its owner")
+        (outside / "backup").hardlink_to(next(get_data_folder(record, "tikv2").glob("raft-engine/*")))
+        before = {path: path.read_bytes() for path in outside.rglob("*") if path.is_file()}
+        assert f"is a link to {outside}/raft-engine" in await refuse(session, "damaged-file", "tikv0")
+        assert f"is a link to {outside}/tikv1" in await refuse(session, "lying-disk", "tikv1")
+        await inject(session, "damaged-file", "tikv2")
+        await revert(session)
+        (record.folder / "data").symlink_to((record.folder / "data").rename(tmp_path / "disk"))
+        assert await scratch_labs.remove_lab(record.name) == [f"{tmp_path}/disk stays: the lab had only a link to it"]
+    assert {path: path.read_bytes() for path in before} == before
+    assert (tmp_path / "disk" / "tikv0").is_dir()
 
 
 @pytest.mark.thorough

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
-from console.model.data_folder import make_private_folder
+from console.model.data_folder import make_private_folder, refuse_link
 from console.model.platform import PlatformError
 from console.model.text import redact_secrets
 from console.settings import get_state_dir
@@ -42,7 +42,7 @@ async def save_evidence(record: ScratchRecord) -> None:
     make_private_folder(folder.parent)
     make_private_folder(folder)
     for name, text in (await read_lab_files(record)).items():
-        await asyncio.to_thread((folder / name).write_text, text, encoding="utf-8")
+        await asyncio.to_thread(refuse_link(folder / name).write_text, text, encoding="utf-8")
 
 
 def format_place(record: ScratchRecord) -> str:
@@ -69,6 +69,6 @@ async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
 
 async def _read_log(host: ScratchHost, record: ScratchRecord, server: str) -> str:
     try:
-        return await host.read_log_end(record, server, LOG_LINES)
+        return "".join(await host.read_outputs(record, server, LOG_LINES))
     except PlatformError as error:
         return f"The log could not be read: {error}\n"

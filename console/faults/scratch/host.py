@@ -48,8 +48,12 @@ class ScratchHost(ABC):
         """Return the names of the servers that do not run."""
 
     @abstractmethod
-    async def read_log_end(self, record: ScratchRecord, server: str, lines: int) -> str:
-        """Return the last lines of a server's log."""
+    async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
+        """Return the last lines of a server's log, and then those of its standard error if that is kept apart."""
+
+    def list_warnings(self) -> list[str]:
+        """Return what the operator should know before a new lab starts here."""
+        return []
 
     @abstractmethod
     def format_option(self, record: ScratchRecord) -> str:
@@ -58,6 +62,10 @@ class ScratchHost(ABC):
     @abstractmethod
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
         """Return whether an instance is one that `start_servers` has made, and not only named like one."""
+
+    async def check_data(self, record: ScratchRecord, server: str) -> None:
+        """Raise PlatformError if a script in the data folder of a server could change files outside the lab."""
+        return
 
     @abstractmethod
     async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:

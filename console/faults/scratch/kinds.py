@@ -42,7 +42,9 @@ _COPY_DATA = 'rm -rf "$earlier"; cp -a . "$earlier"'
 _PUT_COPY_BACK = 'rm -rf ./*; mv "$earlier"/* .; rmdir "$earlier"'
 _FIND_RAFT_LOG = "ls raft-engine/*.raftlog 2>/dev/null | tail -n 1"
 _FIND_TABLE = "ls -S db/*.sst 2>/dev/null | head -n 1"
-_DAMAGE_FILE = f"""size=$(wc -c <"$file"); offset=$((size / 4))
+# The damage goes into a copy that replaces the file, because a hard link may share the file with a backup.
+_DAMAGE_FILE = f"""cp -p "$file" "$file.copy"; mv "$file.copy" "$file"
+size=$(wc -c <"$file"); offset=$((size / 4))
 [ $offset -le {DAMAGE_OFFSET} ] || offset={DAMAGE_OFFSET}
 show() {{ dd if="$file" bs=1 skip=$offset count={DAMAGE_BYTES} 2>/dev/null | od; }}
 before=$(show)
@@ -87,6 +89,10 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
             raise PlatformError("the scratch lab is being made or removed")
         if not get_host(record).has_made(record, target):
             raise PlatformError(f"{target.service} is none of the stores that the scratch lab was made with")
+        try:
+            await get_host(record).check_data(record, target.service)
+        except OSError as error:
+            raise PlatformError(str(error)) from error
         return {
             **build_undo(target),
             "id": order.id,

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from console.boundary import caps
 from console.model.platform import PlatformError, list_platform_names
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.model.text import clean_line, join_words
@@ -18,11 +18,14 @@ from console.tikv.pd_client import PdClient, use_fixed_members
 from ..lab import read_loop_time
 from ..platform import load_platform
 from .host import ScratchHost
+from .links import list_outward_links, remove_tree, resolve_link
 from .readiness import advance_lab, list_unknown_keys, read_versions
 from .record import ScratchRecord, choose_ports, lock_lab, write_record
+from .start_failure import explain_end, find_last_error
 
 READY_TIMEOUT_S = 240.0
 POLL_S = 0.5
+MAX_NAMED_KEYS = 20
 ProgressListener = Callable[[str], None]
 
 
@@ -75,7 +78,8 @@ async def build_lab(
     try:
         await _wait_until_ready(record, pd, tell, timeout_s)
         if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
-            raise PlatformError(f"the servers do not know the setting {join_words(unknown[:3])}")
+            named = join_words(unknown[:MAX_NAMED_KEYS])
+            raise PlatformError(f"the servers do not know the setting {named}; correct or remove it")
         versions = await read_versions(pd)
     finally:
         await pd.close()
@@ -91,11 +95,19 @@ async def _wait_until_ready(record: ScratchRecord, pd: PdClient, tell: ProgressL
             tell(missing)
             told = missing
         if ended := await host.list_ended(record):
-            last_line = (await host.read_log_end(record, ended[0], 1)).strip()
-            raise PlatformError(f"{ended[0]} has ended at its start: {clean_line(last_line, 400) or 'it said nothing'}")
+            outputs = await host.read_outputs(record, ended[0], caps.LAST_OUTPUT.most_items)
+            raise PlatformError(f"{ended[0]} has ended at its start: {explain_end(outputs)}")
         if read_loop_time() > deadline:
-            raise PlatformError(f"the lab is not ready after {timeout_s:g} s: {missing}")
+            raise PlatformError(f"the lab is not ready after {timeout_s:g} s: {missing}{await _quote_error(record)}")
         await asyncio.sleep(POLL_S)
+
+
+async def _quote_error(record: ScratchRecord) -> str:
+    """Return a clause with the last error of the first server that has logged one; empty without any."""
+    for server in record.spec.server_names:
+        if error := find_last_error(await get_host(record).read_outputs(record, server, caps.LAST_OUTPUT.most_items)):
+            return f"; the last error of {server} is {error}"
+    return ""
 
 
 def _map_config_urls(record: ScratchRecord) -> dict[str, str]:
@@ -113,11 +125,18 @@ async def mark_ending(name: str) -> None:
             write_record(replace(record, is_ending=True))
 
 
-async def destroy_lab(name: str) -> None:
-    """Remove a lab with its data and its record. Raises PlatformError and OSError."""
+async def destroy_lab(name: str) -> list[str]:
+    """Remove a lab with its data and its record. Returns a line for each place behind a link, whose files stay.
+
+    Raises PlatformError and OSError.
+    """
     async with lock_lab(name) as record:
-        if record is not None:
-            host = get_host(record)
-            await host.destroy_servers(record)
-            await host.forget_lab(record)
-            await asyncio.to_thread(shutil.rmtree, record.folder)
+        if record is None:
+            return []
+        links = await asyncio.to_thread(list_outward_links, record.folder, record.folder)
+        kept = [clean_line(f"{resolve_link(link)} stays: the lab had only a link to it", 600) for link in links]
+        host = get_host(record)
+        await host.destroy_servers(record)
+        await host.forget_lab(record)
+        await asyncio.to_thread(remove_tree, record.folder)
+        return kept

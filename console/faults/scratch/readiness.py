@@ -16,6 +16,8 @@ from console.tikv.region_route import RegionRoute, parse_region
 REGIONS_PER_STORE = 2
 SPLIT_DEADLINE_S = 10.0
 _KEY_GROUP_BYTES = 8
+# TiKV still obeys these old names, and shows their values under the new ones.
+_RENAMED_KEYS = ("log-level", "log-format", "log-rotation-timespan", "log-rotation-size")
 
 
 async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
@@ -98,13 +100,15 @@ async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[s
     Args:
         config_urls: The address at which each server shows its configuration.
     """
-    unknown = []
+    server_by_key: dict[str, str] = {}
     for server, url in config_urls.items():
         chosen = spec.list_chosen(server)
         answer = await pd.ask_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen else None
         if answer is not None and answer.ok:
-            unknown += [f"{server}:{key}" for key in chosen if not _has_key(answer.body, key)]
-    return unknown
+            for key in chosen:
+                if key not in _RENAMED_KEYS and not _has_key(answer.body, key):
+                    server_by_key.setdefault(key, server)
+    return [f"{server}:{key}" for key, server in server_by_key.items()]
 
 
 def _has_key(config: object, key: str) -> bool:

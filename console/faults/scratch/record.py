@@ -17,7 +17,7 @@ import msgspec
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
-from console.model.data_folder import make_private_folder
+from console.model.data_folder import make_private_folder, refuse_link
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.observe.supervised_source import run_meanwhile
@@ -25,6 +25,7 @@ from console.settings import get_state_dir
 
 SCRATCH_FOLDER = "scratch"  # in the data folder
 NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")
+RECORD_FILE = "lab.json"
 LOCK_POLL_S = 0.1
 WANTED_POLL_S = 0.5
 WANTED_FILE = "wanted"  # in the folder of a lab; a process that waits for its sole lock keeps touching it
@@ -67,8 +68,8 @@ class ScratchRecord(msgspec.Struct, frozen=True):
 
 
 def get_lab_folder(name: str) -> Path:
-    """Return the folder of a scratch lab."""
-    return get_state_dir().absolute() / SCRATCH_FOLDER / name
+    """Return the folder of a scratch lab, by the real path of the data folder."""
+    return Path(os.path.realpath(get_state_dir()), SCRATCH_FOLDER, name)
 
 
 def create_name() -> str:
@@ -101,10 +102,37 @@ def read_record(name: str) -> ScratchRecord | None:
     if not NAME_PATTERN.fullmatch(name):
         return None
     try:
-        record = msgspec.json.decode(read_file(get_lab_folder(name) / "lab.json", caps.OWN_FILE), type=ScratchRecord)
-    except (OSError, msgspec.MsgspecError, caps.ExcessError):
+        return _load_record(name)
+    except (OSError, ValueError):
         return None
-    return record if record.name == name else None
+
+
+def _load_record(name: str) -> ScratchRecord:
+    """Raises OSError and ValueError."""
+    record = msgspec.json.decode(read_file(get_lab_folder(name) / RECORD_FILE, caps.OWN_FILE), type=ScratchRecord)
+    if record.name != name:
+        raise ValueError("it is the record of another lab")
+    return record
+
+
+def check_records(only: str | None = None) -> None:
+    """Raise PlatformError if a lab, or the one that is named, has a record that cannot be read. Raises OSError."""
+    try:
+        names = os.listdir(get_state_dir() / SCRATCH_FOLDER)
+    except (FileNotFoundError, NotADirectoryError):
+        return
+    for name in sorted(filter(NAME_PATTERN.fullmatch, names)):
+        if only not in (None, name):
+            continue
+        file = get_lab_folder(name) / RECORD_FILE
+        try:
+            _load_record(name)
+        except FileNotFoundError:
+            continue  # No server starts before the record is written.
+        except PermissionError as error:
+            raise PlatformError(f"{file} belongs to another user; run the command as that user") from error
+        except (OSError, ValueError) as error:
+            raise PlatformError(f"{file} is damaged; end the servers of {name}, and delete its folder") from error
 
 
 def list_records() -> list[ScratchRecord]:
@@ -128,9 +156,12 @@ def make_lab_folder(name: str) -> Path:
 
 def write_record(record: ScratchRecord) -> ScratchRecord:
     """Store a record, so that a reader sees the old or the new one, and return it. Raises OSError."""
-    draft = record.folder / f"lab.json.{os.getpid()}"
-    draft.write_bytes(msgspec.json.encode(record))
-    draft.replace(record.folder / "lab.json")
+    draft = record.folder / f"{RECORD_FILE}.{secrets.token_hex(4)}"
+    with draft.open("xb") as file:
+        file.write(msgspec.json.encode(record))
+        if os.geteuid() == 0:  # The lab's own user has to read it too.
+            os.fchown(file.fileno(), record.folder.stat().st_uid, -1)
+    draft.replace(record.folder / RECORD_FILE)
     return record
 
 
@@ -152,7 +183,7 @@ async def lock_lab(name: str, *, is_shared: bool = False) -> AsyncIterator[Scrat
         while not try_lock(folder, is_shared=is_shared):
             if not is_shared:
                 with contextlib.suppress(OSError):  # The holder may just have removed the lab.
-                    (get_lab_folder(name) / WANTED_FILE).touch()
+                    refuse_link(get_lab_folder(name) / WANTED_FILE).touch()
             await asyncio.sleep(LOCK_POLL_S)
         yield read_record(name)
     finally:

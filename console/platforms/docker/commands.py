@@ -16,9 +16,9 @@ import click
 
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session
-from console.cli.scratch import build_request, place_options, remove_scratch_labs, start_standing_lab
+from console.cli.scratch import build_request, place_options, read_config_file, remove_scratch_labs, start_standing_lab
 from console.faults.scratch.lifecycle import ScratchRequest
-from console.faults.scratch.record import read_record
+from console.faults.scratch.record import NAME_PATTERN
 from console.model.cluster_level import LOADING_WORDS, describe_wait
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
@@ -52,6 +52,8 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 @click.option("--stores", type=int, metavar="N", help=f"The number of its stores; {DEFAULT_STORES} by default.")
 @click.option("--version", metavar="V", default="", help="Its version of PD and TiKV.")
 @click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="A setting of all stores, or of SERVER.")
+@click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for all stores.")
+@click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for all PD members.")
 @place_options
 def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **of_scratch: Any) -> int:
     """Start the lab and wait until it can take a fault.
@@ -61,20 +63,33 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **
       chaos-console up
       chaos-console up --scratch --programs ~/tikv/bin --stores 4
       chaos-console up --scratch --set tikv0:raftstore.raft-election-timeout-ticks=60 --set pd:lease=3
+      chaos-console up --scratch --config tikv.toml --pd-config pd.toml
     """
     if scratch and (profile or project != DEFAULT_PROJECT):
         raise CommandError("a scratch lab has no --profile, and chooses its own --project", ExitCode.USAGE)
     if scratch:
         return run_async(start_standing_lab(_describe_scratch(**of_scratch), timeout))
     if of_scratch["programs"] is not None or of_scratch["stores"] is not None or any(of_scratch.values()):
-        raise CommandError("--stores, --version, --set, --programs and --docker need --scratch", ExitCode.USAGE)
+        options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
+        raise CommandError(f"{options} need --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
 
 
 def _describe_scratch(
-    stores: int | None, version: str, settings: tuple[str, ...], programs: str | None, in_docker: bool
+    *,
+    stores: int | None,
+    version: str,
+    settings: tuple[str, ...],
+    store_files: tuple[str, ...],
+    member_files: tuple[str, ...],
+    programs: str | None,
+    in_docker: bool,
 ) -> ScratchRequest:
-    spec = ScratchSpec(DEFAULT_STORES if stores is None else stores, version, settings)
+    from_files = []
+    for kind, files in (("tikv", store_files), ("pd", member_files)):
+        for file in files:
+            from_files += read_config_file(Path(file), kind)
+    spec = ScratchSpec(DEFAULT_STORES if stores is None else stores, version, (*from_files, *settings))
     return build_request(spec, programs, in_docker=in_docker)
 
 
@@ -164,7 +179,7 @@ async def _explain_client(session: Session) -> str:
 @click.option("--volumes", is_flag=True, help="Remove the data, too. That of a scratch lab always goes.")
 def down(project: str | None, volumes: bool) -> int:
     """Revert what is injected, then stop and remove the lab."""
-    may_be_scratch = project is None or read_record(project) is not None
+    may_be_scratch = project is None or NAME_PATTERN.fullmatch(project) is not None
     if may_be_scratch and run_async(remove_scratch_labs(project)):
         return ExitCode.OK
     return run_async(_remove_lab(project or DEFAULT_PROJECT, volumes))

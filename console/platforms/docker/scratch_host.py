@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any
 
+from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
 from console.faults.scratch.host import ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
@@ -20,7 +21,7 @@ from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
 from .engine.project import inspect_container
 from .faults.helper import HelperSpec, run_once
-from .lab import DockerLab
+from .lab import ADDRESS_LABEL, DockerLab
 
 DEFAULT_TAG = "v8.5.5"  # as in the shipped lab
 ENGINE_DEADLINE_S = 20.0  # an engine that starts or removes a whole lab is busy
@@ -63,10 +64,9 @@ class DockerScratchHost(ScratchHost):
         return tuple(ids)
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
-        """A start that has died halfway has recorded no ids, so the containers go by their names."""
-        names = [_name_container(record, server) for server in record.spec.server_names]
         async with _open_engine(record.address) as engine:
-            await asyncio.gather(*(engine.remove(name, with_volumes=True) for name in names))
+            ids = await _list_own_containers(engine, record)
+            await asyncio.gather(*(engine.remove(container, with_volumes=True) for container in ids))
 
     async def forget_lab(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:
@@ -78,9 +78,9 @@ class DockerScratchHost(ScratchHost):
             found = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
         return [server for server, facts in zip(servers, found, strict=True) if facts is None or not facts.running]
 
-    async def read_log_end(self, record: ScratchRecord, server: str, lines: int) -> str:
+    async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         async with _open_engine(record.address) as engine:
-            return await engine.read_log_tail(_name_container(record, server), lines)
+            return [await engine.read_log_tail(_name_container(record, server), lines)]
 
     def format_option(self, record: ScratchRecord) -> str:
         return "--docker"
@@ -115,6 +115,20 @@ async def _open_engine(address: str) -> AsyncIterator[Engine]:
         yield engine
     finally:
         await engine.close()
+
+
+async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str]:
+    """Return the ids of a lab's servers, and of the stores that `scale-out` has added on its network."""
+    ids = set(record.instances)
+    # A start that has died halfway has recorded no ids. Its containers have both the lab's label and its names.
+    names = {f"/{_name_container(record, server)}" for server in record.spec.server_names}
+    for row in await engine.list_containers({PROJECT_LABEL: record.name}):
+        if names.intersection(read_list(row.get("Names"))):
+            ids.add(str(row["Id"]))
+    for row in await engine.list_containers({ADDRESS_LABEL: None}):
+        if read_mapping(row.get("HostConfig")).get("NetworkMode") == record.name:
+            ids.add(str(row["Id"]))
+    return ids
 
 
 def _choose_image(kind: str, spec: ScratchSpec) -> str:

@@ -1,26 +1,29 @@
-"""Makes and removes scratch labs of bare processes. They run as the console's user, with their files in one folder."""
+"""Makes and removes scratch labs of bare processes. They have their files in one folder, and run as its owner."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
+import pwd
 import re
 import resource
 import shlex
-import shutil
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 import psutil
 
 from console.faults.lab import Lab
 from console.faults.scratch.host import ScratchHost, ScratchPlace
+from console.faults.scratch.links import list_outward_links, remove_tree, resolve_link
 from console.faults.scratch.record import ScratchRecord
 from console.model.component import natural_sort_key
 from console.model.fault import Availability
 from console.model.platform import LOCAL_SCHEME, PlatformError
-from console.model.scratch import MEMBER_NAMES, VERSION_PATTERN, ScratchSpec
+from console.model.scratch import MEMBER_NAMES, NIGHTLY, VERSION_PATTERN, ScratchSpec
+from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 
 from .discovery import KEPT_VARIABLES, LOOPBACK_HOST
@@ -29,21 +32,32 @@ from .log_files import read_local_end
 from .roster import remove_roster
 from .shell import DEADLINE_S
 from .topology import get_tiup_home
-from .users import get_own_user, run_as
+from .users import User, find_account, get_own_user, run_as
 
 DATA_FOLDER = "data"  # in the lab's folder; it has a folder for each server
 MAX_DATA_SEGMENT_BYTES = 6 << 30  # of one server, which reserves far more than it uses
 END_POLL_S = 0.05
+MAX_NAMED_VERSIONS = 6
+ROOT_WARNING = (
+    "the servers run as root, and every user of this machine can make TiKV write files through its port; "
+    "on a shared machine, start the lab as an ordinary user or with --docker"
+)
 _KINDS = ("pd", "tikv")
+_DATA_OPTION = re.compile(rf"--data-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
+_HOLDER_NAME = "full-folder"
 # The shell ends at once, so that the server is nobody's child and outlives the console.
-_START = 'cd "$1"; output=$2; shift 2; "$@" >>"$output" 2>&1 &'
+# A link in place of one of the server's files is removed, so that nothing is written behind it.
+_START = """set -e; mkdir -p "${1%/*}"; mkdir "$1"; cd "$1"; files=$2
+for file in "$files.toml" "$files.log" "$files.out"; do [ ! -L "$file" ] || rm "$file"; done
+printf %s "$3" >"$files.toml"; shift 3; "$@" >>"$files.out" 2>&1 &"""
 # A mount in a namespace of its own needs no root, and ends with the process that holds it. The store reaches it through
 # that process's root folder. The holder names the folder as its data, and so is killed with the lab.
 _TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
 _HOLD_MOUNT = """set -e; folder=${1#*=}; mount -t tmpfs -o size=4k tmpfs "$folder"
 head -c 4096 /dev/zero >"$folder/filler"; echo $$; exec >/dev/null 2>&1
 while [ -e "$folder/filler" ]; do sleep 1; done"""
-_START_HOLDER = '''pid=$(unshare -Urm sh -c "$2" full-folder "--data-dir=$1" &); [ "$pid" ] && echo "$pid"'''
+_START_HOLDER = f'''mkdir -p "$1"
+pid=$(unshare -Urm sh -c "$2" {_HOLDER_NAME} "--data-dir=$1" &); [ "$pid" ] && echo "$pid"'''
 
 
 class ProcessScratchHost(ScratchHost):
@@ -62,8 +76,7 @@ class ProcessScratchHost(ScratchHost):
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         await asyncio.to_thread(_kill_processes, record)
-        with contextlib.suppress(FileNotFoundError):
-            await asyncio.to_thread(shutil.rmtree, record.folder / DATA_FOLDER)
+        await asyncio.to_thread(remove_tree, record.folder / DATA_FOLDER)
 
     async def forget_lab(self, record: ScratchRecord) -> None:
         remove_roster(record.name)
@@ -72,26 +85,35 @@ class ProcessScratchHost(ScratchHost):
         working = set((await asyncio.to_thread(_map_processes, record)).values())
         return [server for server in record.spec.server_names if server not in working]
 
-    async def read_log_end(self, record: ScratchRecord, server: str, lines: int) -> str:
-        """What a server prints itself comes last: it is a mistake in its configuration, or a panic of Go."""
-        text = ""
+    async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
+        outputs = []
         for suffix in ("log", "out"):
             path = str(record.folder / f"{server}.{suffix}")
-            end = await asyncio.to_thread(read_local_end, get_own_user(), path, 0, MAX_LOG_BYTES)
-            text += end.text if end else ""
-        return "".join(text.splitlines(keepends=True)[-lines:])
+            end = await asyncio.to_thread(read_local_end, _find_owner(record), path, 0, MAX_LOG_BYTES)
+            outputs.append("".join(end.text.splitlines(keepends=True)[-lines:]) if end else "")
+        return outputs
+
+    def list_warnings(self) -> list[str]:
+        """TiKV's call `Backup` needs no login, and writes into any folder."""
+        return [ROOT_WARNING] if os.geteuid() == 0 else []
 
     def format_option(self, record: ScratchRecord) -> str:
         folders = {os.path.dirname(program) for program in record.programs.values()}
         return f"--programs {shlex.quote(folders.pop())}" if len(folders) == 1 else "--programs"
 
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
-        data_option = f"--data-dir={get_data_folder(record, target.service)}"
-        return target.service in record.spec.server_names and data_option in target.command
+        named = _parse_command(target.command)
+        if named is None or target.service not in record.spec.server_names:
+            return False
+        return named["server"] == target.service and is_same_folder(named["lab"], record.folder)
+
+    async def check_data(self, record: ScratchRecord, server: str) -> None:
+        await asyncio.to_thread(_refuse_outward_links, record, server)
 
     async def run_script(self, lab: Lab, record: ScratchRecord, server: str, script: str) -> str:
+        await self.check_data(record, server)
         folder = str(get_data_folder(record, server))
-        return await asyncio.to_thread(run_as, get_own_user(), f'cd "$1" || exit\n{script}', [folder])
+        return await asyncio.to_thread(run_as, _find_owner(record), f'cd "$1" || exit\n{script}', [folder])
 
     async def check_full_folder(self) -> Availability:
         try:
@@ -103,14 +125,43 @@ class ProcessScratchHost(ScratchHost):
 
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
         folder = get_data_folder(record, f"{server}.full")
-        folder.mkdir(exist_ok=True)
-        holder = await asyncio.to_thread(run_as, get_own_user(), _START_HOLDER, [str(folder), _HOLD_MOUNT])
+        await self.check_data(record, server)
+        holder = await asyncio.to_thread(run_as, _find_owner(record), _START_HOLDER, [str(folder), _HOLD_MOUNT])
         return f"/proc/{int(holder)}/root{folder}"
 
 
 def get_data_folder(record: ScratchRecord, server: str) -> Path:
     """Return the folder with the data of one server."""
     return record.folder / DATA_FOLDER / server
+
+
+def is_same_folder(path: str | Path, folder: Path) -> bool:
+    """Return whether a path leads to a folder, however it is spelled."""
+    try:
+        return folder.samefile(path)
+    except OSError:
+        return False
+
+
+def _find_owner(record: ScratchRecord) -> User:
+    """Return the user who has made a lab. Root may act on the lab of another user. Raises OSError."""
+    status = record.folder.stat()
+    if status.st_uid == os.geteuid():
+        return get_own_user()
+    with contextlib.suppress(KeyError):
+        if account := find_account(pwd.getpwuid(status.st_uid).pw_name):
+            return account
+    return User(status.st_uid, status.st_gid)
+
+
+def _refuse_outward_links(record: ScratchRecord, server: str) -> None:
+    """Look at the server's folder, at the files that faults keep beside it, and at the folders above it."""
+    data = record.folder / DATA_FOLDER
+    places = [folder for folder in (record.folder, data) if folder.is_symlink()] or data.glob(f"{server}*")
+    for place in places:
+        for link in list_outward_links(place, record.folder):
+            reason = f"{link} is a link to {resolve_link(link)}, and no fault destroys data outside the lab"
+            raise PlatformError(f"{clean_line(reason, 600)}; put the files in place of the link")
 
 
 def _find_in_folder(folder: Path) -> dict[str, str]:
@@ -122,17 +173,30 @@ def _find_in_folder(folder: Path) -> dict[str, str]:
 
 
 def _find_in_tiup(tag: str) -> dict[str, str]:
-    """Return TiUP's programs of a version; without one, of the newest that it has both of."""
-    components = get_tiup_home().absolute() / "components"
-    versions = sorted((path.name for path in components.glob("tikv/*")), key=natural_sort_key, reverse=True)
-    for version in versions:
-        programs = {kind: str(components / kind / version / f"{kind}-server") for kind in _KINDS}
-        is_wanted = tag in ("", version) or (tag == "nightly" and tag in version)
-        if is_wanted and all(map(_is_program, programs.values())):
-            return programs
+    """Return TiUP's programs of a version. Without one, a release comes before a preview and a nightly build."""
+    installed = {kind: _list_installed(kind) for kind in _KINDS}
+    common = [version for version in installed["tikv"] if version in installed["pd"]]
+    common.sort(key=lambda version: "-" in version)
+    candidates = [tag] if tag else [version for version in common if NIGHTLY not in version]
+    if tag != NIGHTLY and candidates and candidates[0] in common:
+        return {kind: installed[kind][candidates[0]] for kind in _KINDS}
+    # The nightly builds of PD and of TiKV may be of different days.
+    nightlies = {kind: [path for name, path in installed[kind].items() if NIGHTLY in name] for kind in _KINDS}
+    if tag in ("", NIGHTLY) and all(nightlies.values()):
+        return {kind: paths[0] for kind, paths in nightlies.items()}
     wanted = f":{tag}" if tag else ""
     remedy = f"`tiup install pd{wanted} tikv{wanted}` gets them, and --programs DIR names others"
-    raise PlatformError(f"TiUP has not installed PD and TiKV {tag}".rstrip() + f" ({remedy})")
+    present = [f"{kind}:{version}" for kind in _KINDS for version in list(installed[kind])[:MAX_NAMED_VERSIONS]]
+    if present:
+        remedy = f"it has {clean_line(', '.join(present), 400)}; {remedy}"
+    raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'of one version'} ({remedy})")
+
+
+def _list_installed(kind: str) -> dict[str, str]:
+    """Return TiUP's programs of `pd` or `tikv` by their versions, the newest first."""
+    programs = (get_tiup_home().absolute() / "components" / kind).glob(f"*/{kind}-server")
+    newest_first = sorted(programs, key=lambda path: natural_sort_key(path.parent.name), reverse=True)
+    return {path.parent.name: str(path) for path in newest_first if _is_program(str(path))}
 
 
 def _is_program(path: str) -> bool:
@@ -175,12 +239,10 @@ def build_command(record: ScratchRecord, server: str) -> list[str]:
 
 
 def _start_server(record: ScratchRecord, server: str) -> None:
-    data = get_data_folder(record, server)
-    data.mkdir(parents=True)
-    (record.folder / f"{server}.toml").write_text(record.spec.format_config(server))
-    arguments = [str(data), f"{record.folder / server}.out", *build_command(record, server)]
+    data = str(get_data_folder(record, server))
+    arguments = [data, str(record.folder / server), record.spec.format_config(server), *build_command(record, server)]
     environment = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
-    run_as(get_own_user(), _START, arguments, environment=environment, prepare=_limit_memory)
+    run_as(_find_owner(record), _START, arguments, environment=environment, prepare=_limit_memory)
 
 
 def _limit_memory() -> None:
@@ -189,16 +251,29 @@ def _limit_memory() -> None:
         resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_SEGMENT_BYTES, hard))
 
 
+def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
+    """Return the `lab` and the `server` of a command that the console has built; a tool names the data alone."""
+    named = next(filter(None, map(_DATA_OPTION.fullmatch, command)), None)
+    if named is None:
+        return None
+    has_config = any(word.startswith(f"--config={named['lab']}/") for word in command)
+    return named if has_config or _HOLDER_NAME in command else None
+
+
 def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
-    """Return this user's processes whose data lies in the lab, each with the name of its folder there."""
-    option = f"--data-dir={record.folder / DATA_FOLDER}{os.sep}"
+    """Return the processes whose data lies in the lab, each with the name of its folder there. Raises OSError."""
+    owner = _find_owner(record)
     found = {}
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(pid)
-            names = [word.removeprefix(option) for word in process.cmdline() if word.startswith(option)]
-            if names and process.uids().real == os.getuid():
-                found[process] = names[0]
+            named = _parse_command(process.cmdline())
+            if named is None or os.path.basename(named["lab"]) != record.name:
+                continue
+            # Any user can imitate a command. The working folder is a proof too, and follows a folder that was moved.
+            is_named = is_same_folder(named["lab"], record.folder) and process.uids().real in (owner.uid, 0)
+            if is_named or any(is_same_folder(above, record.folder) for above in Path(process.cwd()).parents):
+                found[process] = named["server"]
     return found
 
 
@@ -210,8 +285,13 @@ def _kill_processes(record: ScratchRecord) -> None:
         if time.monotonic() > deadline:
             raise PlatformError(f"the process {killed.pop().pid} of {record.name} outlives SIGKILL")
         for process in killed:
-            with contextlib.suppress(psutil.NoSuchProcess):
-                process.kill()
+            try:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    process.kill()
+            except psutil.AccessDenied as error:
+                raise PlatformError(
+                    f"the process {process.pid} of {record.name} is root's; run this as root"
+                ) from error
         time.sleep(END_POLL_S)
 
 

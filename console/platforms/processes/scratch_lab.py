@@ -14,7 +14,7 @@ from console.tikv.tls import NO_TLS
 from .census import Census
 from .discovery import LocalServer
 from .local import LocalLab
-from .scratch_host import DATA_FOLDER
+from .scratch_host import DATA_FOLDER, is_same_folder
 
 
 class _ScratchCensus(Census):
@@ -49,5 +49,6 @@ def find_scratch_name(server: LocalServer) -> str | None:
     """Return the scratch lab of this data folder that holds a server's data; None if there is none."""
     data = Path(server.instance.data).parent
     name = data.parent.name
-    is_own = server.owner.uid == os.getuid() and data == get_lab_folder(name) / DATA_FOLDER
-    return name if is_own and read_record(name) is not None else None
+    if server.owner.uid != os.getuid() or data.name != DATA_FOLDER or read_record(name) is None:
+        return None
+    return name if is_same_folder(data.parent, get_lab_folder(name)) else None

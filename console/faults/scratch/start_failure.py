@@ -1,0 +1,64 @@
+"""Finds in the output of a server why it did not start."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from console.boundary import caps
+from console.model.crash import LastWords
+from console.model.text import clean_line
+from console.tikv.last_words import find_last_words, select_last_run
+
+MAX_REASON_LENGTH = 500
+_LEVEL = re.compile(r'(?:^\s*|^\[[^]]{0,40}\] |"level":")\[?(TRACE|DEBUG|INFO|WARN|WARNING|ERROR)[]"]')
+_COMPLAINT = re.compile(r"error|invalid|fail|cannot|can't|unable|not found|denied|illegal|killed", re.IGNORECASE)
+_NOTICE = re.compile(r"deprecated configuration|override |note: |<jemalloc>|\s*$")
+# TiKV says this of every file that it cannot parse, also of one that it has not generated.
+_PREAMBLE = re.compile(r"invalid auto generated configuration file .*?\.toml, err ")
+
+
+def explain_end(outputs: Sequence[str]) -> str:
+    """Return why a server has ended: its crash, else its own complaint, else its last error or line.
+
+    Args:
+        outputs: Its log, and its standard error if that is kept apart.
+    """
+    streams = [_select_last_start(output) for output in outputs]
+    if crash := next(filter(None, map(find_last_words, streams)), None):
+        return _quote_crash(crash)
+    lines = [line for stream in streams for line in stream if not _NOTICE.match(line)]
+    printed = [line for line in lines if _read_level(line) is None]
+    # A usage text or a list of causes follows the complaint, so the first one counts.
+    if reason := next(filter(_COMPLAINT.search, printed), None) or find_last_error(outputs):
+        return clean_line(reason.strip(), MAX_REASON_LENGTH)
+    if printed:
+        return clean_line(printed[-1].strip(), MAX_REASON_LENGTH)
+    if lines:
+        return f"it logged no error; its last line is {clean_line(lines[-1], MAX_REASON_LENGTH)}"
+    return "it said nothing"
+
+
+def find_last_error(outputs: Sequence[str]) -> str | None:
+    """Return the last line of the level ERROR since a server's start."""
+    errors = [line for output in outputs for line in _select_last_start(output) if _read_level(line) == "ERROR"]
+    return clean_line(errors[-1], MAX_REASON_LENGTH) if errors else None
+
+
+def _select_last_start(output: str) -> Sequence[str]:
+    """A lab that is made anew appends to the logs of the old one."""
+    lines = [_PREAMBLE.sub("", line[: caps.MAX_LINE_LENGTH]) for line in output.splitlines()]
+    return select_last_run(lines)
+
+
+def _read_level(line: str) -> str | None:
+    found = _LEVEL.search(line)
+    return found[1] if found else None
+
+
+def _quote_crash(crash: LastWords) -> str:
+    """Return the whole line where the message is cut: TiKV names the key of a bad value at the end."""
+    if not crash.message.endswith("…"):
+        return crash.message
+    start = crash.message.removesuffix("…")
+    return next((line[line.index(start) :] for line in crash.excerpt if start in line), crash.message)

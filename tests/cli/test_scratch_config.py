@@ -1,0 +1,91 @@
+"""Test `up --scratch` with the configuration files that people have."""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from console.cli.main import run
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.scratch import ScratchSpec
+from console.platforms.docker import commands
+
+TIKV_TOML = """# Zürich
+[server]
+addr = "10.0.0.7:20160"
+labels = { zone = "z1", "topology.io/rack" = "r1" }
+[storage]
+data-dir = "/srv/tikv"
+block-cache.capacity = "256MB"
+[raftstore]
+raft-log-gc-count-limit = 137
+apply-pool-size = 3
+[security]
+ca-path = "ca.pem"
+"""
+PD_TOML = """name = "pd-1"
+initial-cluster-state = "existing"
+[schedule]
+leader-schedule-limit = 8
+[[label-property.reject-leader]]
+key = "zone"
+"""
+Up = Callable[..., tuple[int, str]]
+
+
+@pytest.fixture
+def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
+    started = []
+
+    async def start(request: ScratchRequest, _timeout_s: float) -> int:
+        started.append(request.spec)
+        return 0
+
+    monkeypatch.setattr(commands, "start_standing_lab", start)
+    return started
+
+
+@pytest.fixture
+def up(tmp_path: Path, capsys: pytest.CaptureFixture[str], specs: list[ScratchSpec]) -> Up:
+    def run_up(option: str, content: bytes, *more: str) -> tuple[int, str]:
+        (tmp_path / "own.toml").write_bytes(content)
+        return run(["up", "--scratch", *more, option, str(tmp_path / "own.toml")]), capsys.readouterr().err
+
+    return run_up
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_stores_get_a_file_without_its_places(up: Up, specs: list[ScratchSpec], encoding: str) -> None:
+    content = TIKV_TOML.replace("\n", "\r\n").encode(encoding)
+    code, errors = up("--config", content, "--set", "raftstore.apply-pool-size=1")
+    config = tomllib.loads(specs[0].format_config("tikv2"))
+    assert (code, config["raftstore"]) == (0, {"raft-log-gc-count-limit": 137, "apply-pool-size": 1})
+    assert (config["server"], config["storage"]["block-cache"]) == ({"labels": {"zone": "z1"}}, {"capacity": "256MB"})
+    assert ": server.addr, storage.data-dir, security.ca-path\n" in errors
+    assert 'server.labels."topology.io/rack"' in errors
+
+
+def test_the_members_get_their_own_file(up: Up, specs: list[ScratchSpec]) -> None:
+    _, errors = up("--pd-config", PD_TOML.encode())
+    assert specs[0].settings == ("pd:schedule.leader-schedule-limit=8",)
+    assert ": name, initial-cluster-state\n" in errors
+    assert "could not express them: label-property.reject-leader\n" in errors
+
+
+@pytest.mark.parametrize(
+    ("option", "content", "cause"),
+    [
+        ("--config", PD_TOML.encode(), "goes with --pd-config"),
+        ("--pd-config", TIKV_TOML.encode(), "goes with --config"),
+        ("--config", TIKV_TOML.encode("cp1252"), "line 1 is not UTF-8"),
+        ("--config", b"server_configs:\n  tikv:\n", "not TOML"),
+        ("--config", b"PK\x03\x04\xff", "a zip archive"),
+    ],
+    ids=range(5),
+)
+def test_a_wrong_file_is_refused_by_its_cause(up: Up, option: str, content: bytes, cause: str) -> None:
+    code, errors = up(option, content)
+    assert (code, cause in errors, errors.count("\n")) == (2, True, 1), errors
