@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import logging
 import os
@@ -15,14 +16,17 @@ from typing import cast
 
 from rich.console import RenderableType
 from textual import on
+from textual.message_pump import MessagePump
 from textual.timer import Timer
 
 from console.extras import load_extra
+from console.log import LOG_FILE
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.own_process import calculate_beat_delay
 from console.model.session_api import Demo, Live, SessionApi, Transport
 from console.model.text import clean_block, clean_line, pluralize
 from console.model.view import DrillEntry, TimelineEvent, View
+from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE
@@ -115,10 +119,11 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         self.operator: IntentRunner = IntentRunner(self)
         self.failure = ""
         self.crash = ""
+        self.error_places: set[tuple[object, ...]] = set()  # of the errors that the app has outlived
         self.on_driver: Callable[[], None] = lambda: None  # called once Textual has taken over the terminal
         self._session_source = session
         self._read_only = read_only
-        self._revert_by_process = revert_by_process
+        self.revert_by_process = revert_by_process
         self._fps = fps
         self.columns = tuple(columns)
         self._notify = notify
@@ -189,7 +194,7 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
     def on_mount(self) -> None:
         self.on_driver()
         self._kill_path = KillPath(
-            self.operator.pull_kill_switch, lambda: not self.operator.killing, self._revert_by_process
+            self.operator.pull_kill_switch, lambda: not self.operator.killing, self.revert_by_process
         )
         self.app_resume_signal.subscribe(self, lambda _: self.action_redraw())  # the shell has cleared the screen
         self.call_after_refresh(self.connect)
@@ -249,9 +254,8 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
                 self._send_notification(describe_new_incident(self.view, frame.view))
                 self.view = frame.view
                 self.current.show_view(self.view, frame.quiet)
-        except Exception as error:  # a frame that cannot be drawn must not end the console while faults are injected
-            LOG.exception("the frame could not be drawn")
-            self.show_notice(f"the screen cannot be updated: {type(error).__name__}: {error}", "bad")
+        except Exception as error:  # noqa: BLE001  (the next frame is tried all the same)
+            self.handle_error(error)
 
     def _send_notification(self, news: str) -> None:
         """Send a notification to the terminal, if the settings ask for one."""
@@ -326,6 +330,24 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         self.notice = ("", "info")
         if self.is_running:  # the timer may fire while the app closes
             self.current.refresh_chrome()
+
+    def report_error(self, error: BaseException, source: MessagePump) -> None:
+        """Show an error in one line, and log it the first time that its place in the code fails.
+
+        A screen or dialog that failed while it was built is closed, because its keys may not work.
+        """
+        frames = traceback.extract_tb(error.__traceback__)
+        place = (type(error), *((frame.filename, frame.lineno) for frame in frames[-1:]))
+        is_new = place not in self.error_places
+        if is_new:
+            self.error_places.add(place)
+            LOG.error("an error on the screen", exc_info=error)
+        if isinstance(source, ConsoleScreen | Overlay) and not source.is_mounted:
+            self.call_later(source.close)
+        if is_new or not self.notice[0]:  # an error in every frame must not hide the other notices
+            text = f"error, see {LOG_FILE}: {type(error).__name__}: {error}"
+            with contextlib.suppress(Exception):  # the footer may be what fails; the log has the error
+                self.show_notice(text, "bad")
 
     # intents
 

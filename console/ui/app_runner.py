@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from types import FrameType
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
+from console.log import LOG_FILE
 from console.model.own_process import calculate_beat_delay
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 HANGUP_EXIT_CODE = 128 + signal.SIGHUP
 TERMINAL_CHECK_PERIOD_S = 2.0
+SCREEN_ERRORS_MESSAGE = "The screen had errors."
 
 
 class TolerantStream:
@@ -85,7 +87,8 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
     if is_terminal_gone(ttys):
         _redirect_to_null(ttys)
     card = "" if app.crash or app.chosen_drill else app.shutdown.format_card()
-    for line in (card, *app.shutdown.list_last_messages(), app.crash):
+    errors = f"{SCREEN_ERRORS_MESSAGE} {LOG_FILE} in the data folder has their tracebacks." if app.error_places else ""
+    for line in (card, *app.shutdown.list_last_messages(), errors, app.crash):
         if line:
             sys.stderr.write(f"{make_plain(line) if app.is_ascii else line}\n")
     return code

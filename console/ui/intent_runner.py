@@ -7,6 +7,7 @@ injection.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from console.ui.app import ConsoleApp
 
 Result = TypeVar("Result")
+PAINT_DEADLINE_S = 0.25
 NOT_CONNECTED = "not connected yet; this console has injected nothing"
 
 
@@ -106,21 +108,27 @@ class IntentRunner:
         from console.ui.overlays.revert import RevertOverlay
 
         overlay = RevertOverlay()
+        work = asyncio.create_task(_revert_all(session.live), name="revert all")
         try:
-            work = self._app.run_worker(_revert_all(session.live), name="revert all", group="operator")
             await self._wait_until_painted()  # show first that the key was noticed: the dialog may take a frame
             await self._app.current.open_overlay(overlay)
-            results = await work.wait()
+            results = await work
+        except Exception:
+            overlay.close()  # without results no key would close it
+            await asyncio.to_thread(self._app.revert_by_process)
+            raise
         finally:
             self._killing = False
         overlay.show_results(results)
         self._app.show_notice(*_describe_reverts(results))
 
     async def _wait_until_painted(self) -> None:
-        """Wait until the terminal shows the last notice."""
+        """Wait until the terminal shows the last notice. A screen that closes meanwhile never reports that."""
         painted = asyncio.Event()
         self._app.call_after_refresh(painted.set)
-        await painted.wait()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PAINT_DEADLINE_S):
+                await painted.wait()
 
     def revert(self, injection: str) -> None:
         """Revert one injection."""
@@ -147,6 +155,8 @@ class IntentRunner:
         if not self._leaving:
             self._leaving = True
             self._start_worker(self._close_and_exit(), "quit")
+        elif self._app.shutdown.is_done:  # the dialog of a failed quit may have been replaced
+            self._app.exit_console()
 
     def detach(self) -> None:
         """Exit without reverting, if the session allows that."""

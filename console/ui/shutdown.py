@@ -40,6 +40,11 @@ class Shutdown:
         return self._closing is not None
 
     @property
+    def is_done(self) -> bool:
+        """True once the session is closed, or has failed to close."""
+        return self._closing is not None and self._closing.done()
+
+    @property
     def succeeded(self) -> bool:
         """True if the session was closed and every injection reverted."""
         return not self.error and all(r.outcome is Outcome.COMPLETE for r in self.results)

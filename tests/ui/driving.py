@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 from unittest.mock import patch
 
+import pytest
 from textual import events
 from textual._compositor import Compositor
 from textual.pilot import Pilot
@@ -133,3 +134,12 @@ async def open_app(
             yield driver
             if app.is_running:
                 assert driver.screen_text  # whatever a test leaves on the screen can be drawn
+
+
+@asynccontextmanager
+async def open_failing_app(session: FakeSession | None = None, **options: Any) -> AsyncIterator[Driver]:
+    """Yield an app in which something "broke". The app outlives that error, but every other test would fail of it."""
+    with pytest.raises(Exception, match="broke") as raised:
+        async with open_app(session, **options) as driver:
+            yield driver
+    assert not isinstance(raised.value, AssertionError)

@@ -16,6 +16,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from console.ui.app_runner import SCREEN_ERRORS_MESSAGE
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -87,8 +89,11 @@ class Terminal:
                 os.close(fd)
         self.master, self._slave = -1, None
 
-    def wait(self, deadline_s: float = 20.0) -> int:
-        """Return the exit code, and read the output meanwhile, as a terminal does."""
+    def wait(self, deadline_s: float = 20.0, *, has_errors: bool = False) -> int:
+        """Return the exit code, and read the output meanwhile, as a terminal does.
+
+        An error that the screen has outlived fails the test, unless the test expects it.
+        """
         until = time.monotonic() + deadline_s
         while self.process.poll() is None:
             if time.monotonic() > until:
@@ -97,6 +102,7 @@ class Terminal:
                 time.sleep(0.02)
         while self._read(0.05):
             pass
+        assert (SCREEN_ERRORS_MESSAGE.encode() in self.output) == has_errors
         return self.process.returncode
 
     @property

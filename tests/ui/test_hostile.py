@@ -19,7 +19,7 @@ from console.ui.widgets.header import build_header_parts, compose_header
 from tests.marks import parametrize_first_quick
 
 from . import fakes
-from .driving import open_app
+from .driving import open_app, open_failing_app
 from .fake_session import FakeSession
 from .parts import HOSTILE_TEXT
 
@@ -121,13 +121,13 @@ async def test_a_picture_that_cannot_be_made_does_not_end_the_console() -> None:
     class Failing(FakeSession):
         def view(self) -> View:
             if self.fail_on == "view":
-                raise ValueError("no such number")
+                raise ValueError("the number broke")
             return super().view()
 
-    async with open_app(session := Failing()) as d:
+    async with open_failing_app(session := Failing()) as d:
         session.fail_on = "view"
         await d.show(fakes.build_view())
-        assert "no such number" in d.notice
+        assert "the number broke" in d.notice
         session.fail_on = ""
         await d.press("ctrl+r")
         assert session.list_calls("revert_all")

@@ -59,28 +59,18 @@ def test_quitting_by_key(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_a_crash_closes_the_session_exits_non_zero_and_shows_no_values(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("key", "call"), [(b"d", "diagnose"), (b"y", "toggle_load")], ids=["handler", "worker"])
+def test_the_console_outlives_an_error_and_names_the_log_at_its_exit(key: bytes, call: str, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
-    with Terminal("--inject", "--fail-on", "diagnose", "--state", "detected", "--calls", str(calls)) as terminal:
+    with Terminal("--inject", "--fail-on", call, "--state", "detected", "--calls", str(calls)) as terminal:
         terminal.read_until("FAULT LIVE")
-        terminal.send(b"d")
-        assert terminal.wait() == 1
+        terminal.send(key)
+        terminal.read_until("RuntimeError")
+        terminal.send(b"q")
+        assert terminal.wait(has_errors=True) == 0
         assert terminal.restored
-        assert len(list_closes(calls)) == 1
-        assert b"RuntimeError" in terminal.output
+        assert list_closes(calls) == ["close ('quit',)"]
         assert b"sk-ant-secret" not in terminal.output
-        assert b"locals" not in terminal.output
-
-
-@pytest.mark.thorough
-def test_an_exception_in_a_worker_does_the_same(tmp_path: Path) -> None:
-    calls = tmp_path / "calls"
-    with Terminal("--fail-on", "toggle_load", "--state", "detected", "--calls", str(calls)) as terminal:
-        terminal.read_until("FAULT LIVE")
-        terminal.send(b"y")
-        assert terminal.wait() == 1
-        assert terminal.restored
-        assert len(list_closes(calls)) == 1
 
 
 @pytest.mark.thorough

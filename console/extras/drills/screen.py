@@ -73,7 +73,7 @@ class FieldPrompt(Prompt):
     async def accept(self) -> None:
         typed = self.input.value.strip()
         text = typed if typed in self.choices or not self.sheet.cursor else self.sheet.cursor
-        self.host.close_overlay()
+        self.close()
         self.host.post_message(FieldFilled(self.field_name, text))
 
 

@@ -12,6 +12,7 @@ from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
+from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing, Row
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ class Sheet(Listing):
         return self.owner.build_footer() or super().build_footer()
 
 
-class Overlay(Widget):
+class Overlay(ErrorBoundary):
     """The base class of all dialogs. An open dialog receives all keys except the priority keys of the app."""
 
     BINDINGS = build_bindings(Where.DIALOG)
@@ -49,6 +50,7 @@ class Overlay(Widget):
     columns = 76  # maximum width in cells
     rows = 0  # maximum height in rows; 0: as high as the content
     docked = False  # whether it lies at the bottom of the screen, over the whole width
+    host: ConsoleScreen  # the screen under the dialog, which sets this when it opens the dialog
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id, classes="overlay")
@@ -65,9 +67,14 @@ class Overlay(Widget):
         return cast("ConsoleApp", self.app)
 
     @property
-    def host(self) -> ConsoleScreen:
-        """The screen under the dialog."""
-        return cast("ConsoleScreen", self.screen)
+    def is_open(self) -> bool:
+        """True until the dialog or its screen is closed. Keys and answers may still arrive after that."""
+        return self.host.overlay is self and not self.host.is_removed
+
+    def close(self) -> None:
+        """Close this dialog, if it is still open."""
+        if self.is_open:
+            self.host.close_overlay()
 
     # for subclasses
 
@@ -93,7 +100,7 @@ class Overlay(Widget):
 
     async def cancel(self) -> None:
         """Handle `esc`."""
-        self.host.close_overlay()
+        self.close()
 
     # layout and drawing
 
@@ -120,7 +127,7 @@ class Overlay(Widget):
 
     def refresh_content(self) -> None:
         """Draw the content again, with a new size if it needs one."""
-        if self.is_mounted:
+        if self.is_mounted and self.is_open:
             self.fit_to_screen()
             self.sheet.rebuild()
             self.host.refresh_chrome()
@@ -134,10 +141,12 @@ class Overlay(Widget):
         return self.sheet
 
     async def action_accept(self) -> None:
-        await self.accept()
+        if self.is_open:
+            await self.accept()
 
     async def action_close(self) -> None:
-        await self.cancel()
+        if self.is_open:
+            await self.cancel()
 
     def action_less(self) -> None:
         """Lower the selected value by one step, where there is one."""

@@ -11,6 +11,7 @@ from console.model.theme_names import THEME_NAMES
 from console.ui.commands import Problem, Suggestion, find_common_start, parse_command, suggest_completions
 from console.ui.messages import CommandEntered, FilterChanged
 from console.ui.styled_text import Line, fit_words, join_parts, line, pad
+from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Row
 
 from .base import Overlay
@@ -19,7 +20,7 @@ MAX_ROWS_SHOWN = 8
 WORD_WIDTH = 26
 
 
-class LineInput(Input):
+class LineInput(Input, ErrorBoundary):
     """Textual's input without a blinking cursor, so that an idle line writes nothing to the terminal."""
 
     def __init__(self, value: str = "", placeholder: str = "") -> None:
@@ -58,7 +59,7 @@ class Prompt(Overlay):
 
     async def on_input_submitted(self, event: Input.Submitted) -> None:
         event.stop()
-        await self.accept()
+        await self.action_accept()
 
 
 class CommandPrompt(Prompt):
@@ -161,7 +162,7 @@ class CommandPrompt(Prompt):
                 self._set_input(chosen + " ")
                 return
             typed = chosen
-        self.host.close_overlay()
+        self.close()
         if typed:
             if not self.history or self.history[-1] != typed:
                 self.history.append(typed)
@@ -170,7 +171,7 @@ class CommandPrompt(Prompt):
     async def cancel(self) -> None:
         if self.app.theme != self._theme_before:
             self.console.preview_theme(self._theme_before)
-        self.host.close_overlay()
+        self.close()
 
 
 class FilterPrompt(Prompt):
@@ -190,9 +191,9 @@ class FilterPrompt(Prompt):
         self.host.post_message(FilterChanged(self.input.value))
 
     async def accept(self) -> None:
-        self.host.close_overlay()
+        self.close()
         self.host.post_message(FilterChanged(self.input.value, done=True))
 
     async def cancel(self) -> None:
-        self.host.close_overlay()
+        self.close()
         self.host.post_message(FilterChanged("", done=True))

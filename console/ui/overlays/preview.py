@@ -87,7 +87,7 @@ class PreviewForm(Overlay):
         self.refresh_content()
         if self._is_accepted:
             self._is_accepted = False
-            self.call_next(self.accept)
+            self.call_next(self.action_accept)
 
     def show_refusal(self, reason: str) -> None:
         """Show why the injection was refused."""
@@ -254,4 +254,4 @@ class PreviewForm(Overlay):
         if self._build_previous is not None:
             await self.host.open_overlay(self._build_previous())
         else:
-            self.host.close_overlay()
+            self.close()

@@ -38,7 +38,7 @@ class ArmPrompt(Prompt):
         if not reason and self.view.disarmed:
             self.host.post_message(Notice("a reason is needed to arm the console", "warn"))
             return
-        self.host.close_overlay()
+        self.close()
         if reason:  # right after the kill switch the view may not yet say that the console is disarmed
             self.host.post_message(ArmRequested(reason))
 
@@ -141,7 +141,7 @@ class RevertOverlay(Overlay):
 
     async def cancel(self) -> None:
         if self.finished:
-            self.host.close_overlay()
+            self.close()
         else:
             self.post_message(Notice("a revert cannot be stopped", "warn"))
 

@@ -17,6 +17,7 @@ from console.ui.keys import Key, Where, apply_keymap, build_bindings, find_key, 
 from console.ui.messages import FilterChanged
 from console.ui.styled_text import EMPTY_LINE
 from console.ui.terminal.app import lay_out_now
+from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.bars import Bars, Footer
 from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 _INPUT_ACTIONS = frozenset({"command", "filter", "search", "ask", "arm"})
 
 
-class ConsoleScreen(Screen[None], inherit_bindings=False):
+class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     """The base class of all screens; the app sets `view` on the current one."""
 
     BINDINGS = build_bindings(Where.SCREEN)
@@ -86,6 +87,11 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
         if self.get_filter():
             self.set_filter("")
         else:
+            self.close()
+
+    def close(self) -> None:
+        """Close this screen if it is the one on top. Textual's `dismiss` would close any screen that is on top."""
+        if self.app.screen_stack[1:][-1:] == [self]:
             self.dismiss()
 
     # composing
@@ -115,7 +121,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
     def set_up(self) -> None:
         """Prepare the screen once all its widgets are mounted."""
         if self.main_list is not None:
-            self.main_list.focus()
+            self.focus_behind_overlay(self.main_list)
 
     def apply_theme(self) -> None:
         """Draw frames and colours of a new theme."""
@@ -126,7 +132,7 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
 
     def refresh_chrome(self) -> None:
         """Update header and footer after a change of focus, connection or read-only mode."""
-        if not self.is_mounted:
+        if not self.is_mounted or self.is_removed:
             return
         header = self.query_one(Header)
         header.connected = self.console.connected
@@ -186,16 +192,20 @@ class ConsoleScreen(Screen[None], inherit_bindings=False):
     # one dialog at a time
 
     async def open_overlay(self, overlay: Overlay) -> None:
-        """Show a dialog in place of an open one. Returns when the dialog has the focus."""
+        """Show a dialog in place of an open one. Returns when it has the focus, or is closed already."""
+        overlay.host = self
+        if self.is_removed:
+            return
         before = self.overlay
         self.overlay = overlay
         if before is None:
             self._focus_before = self.focused
         overlay.set_reactive(type(overlay).view, self.view)
         await self.mount(overlay)
-        lay_out_now(self)  # a list without a size has no rows, and a key may come before the next frame
-        overlay.sheet.rebuild()
-        self.set_focus(overlay.focus_target)
+        if overlay.is_open:
+            lay_out_now(self)  # a list without a size has no rows, and a key may come before the next frame
+            overlay.sheet.rebuild()
+            self.set_focus(overlay.focus_target)
         if before is not None:  # removed only after the change of focus, which would otherwise go to a pane in between
             await before.remove()
 

@@ -12,6 +12,7 @@ from console.model.private_text import hide_private
 from console.model.view import Sight, View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
+from console.ui.messages import Notice
 from console.ui.overlays.base import Overlay
 from console.ui.panes.check_line import DONE_LOOK, LOOK_BY_CELL
 from console.ui.panes.throughput import ThroughputChart
@@ -27,6 +28,7 @@ SECONDS_PER_CELL = (0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0)
 MAX_OWN_ZOOM = 2  # beyond a second a cell, the lanes scroll
 AXIS_STEP = 20  # cells between two times
 MIN_CHART_SCREEN_ROWS = 36
+_PENDING_PREVIEW = CheckPreview((("", "asking the cluster…"),))
 
 
 class CheckDialog(Overlay):
@@ -37,12 +39,15 @@ class CheckDialog(Overlay):
     def __init__(self, request: CheckRequest) -> None:
         super().__init__()
         self._request = request
-        self._preview = CheckPreview((("", "asking the cluster…"),))
+        self._preview = _PENDING_PREVIEW
+        self._is_accepted = False  # `enter` was pressed before the preview had come
 
     def show_preview(self, preview: CheckPreview) -> None:
         """Show the session's answer."""
         self._preview = preview
         self.refresh_content()
+        if self._is_accepted:
+            self.call_next(self.action_accept)
 
     def get_title(self) -> str:
         return "Check whether data is lost"
@@ -65,9 +70,12 @@ class CheckDialog(Overlay):
         return line(*start, ("esc", "key"), (" back", "dim"))
 
     async def accept(self) -> None:
-        if not self._preview.refusal:
+        if self._preview is _PENDING_PREVIEW:
+            self._is_accepted = True
+            self.post_message(Notice("the check starts as soon as the cluster has answered; esc cancels", "info"))
+        elif not self._preview.refusal:
             self.console.operator.start_check(self._request)
-            self.host.close_overlay()
+            self.close()
 
 
 def _label(text: str) -> Line:
@@ -225,13 +233,13 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         if old.sight is Sight.CONSISTENCY and new.sight is not Sight.CONSISTENCY and self.is_current:
-            self.dismiss()
+            self.close()
 
     def action_check(self) -> None:
         """Go back while a check runs; after its end, offer the next one."""
         check = self.view.cluster.consistency
         if check is not None and check.is_running:
-            self.dismiss()
+            self.close()
         else:
             self.console.operator.control_check("start")
 

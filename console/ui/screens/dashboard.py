@@ -22,6 +22,7 @@ from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
 from console.ui.panes.topology import Topology
+from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing
 
 from .base import ConsoleScreen
@@ -36,7 +37,7 @@ def _list_what_keys_need(view: View) -> tuple[bool, ...]:
     return bool(view.active), view.diagnosis is not None, bool(view.timers or view.cluster.consistency)
 
 
-class Panes(Widget):
+class Panes(ErrorBoundary):
     """The container of the five panes and the timeline."""
 
     def __init__(self, arrangement: Layout, *panes: Widget) -> None:
@@ -87,7 +88,7 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         yield Panes(layout, *self.panes, Strip(id="strip").data_bind(ConsoleScreen.view))
 
     def set_up(self) -> None:
-        self.panes[self.open_pane].focus()
+        self.focus_behind_overlay(self.pane)
 
     def on_resize(self) -> None:  # type: ignore[override]
         self.call_after_refresh(self.refresh_chrome)  # the size decides whether `enter` opens a pane

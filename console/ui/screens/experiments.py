@@ -61,7 +61,7 @@ class RunScreen(ConsoleScreen):
         return super().check_action(action, parameters)
 
     def action_experiments(self) -> None:
-        self.dismiss()
+        self.close()
 
     def action_confirm(self) -> None:
         self.run_worker(self._confirm_rollback(), name="confirm", group="confirm")

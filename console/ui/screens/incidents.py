@@ -190,7 +190,7 @@ class NotePrompt(Prompt):
         if not text:
             self.host.post_message(Notice("a note needs a text", "warn"))
             return
-        self.host.close_overlay()
+        self.close()
         self.host.post_message(TicketActRequested(self.ticket, TicketAct.NOTE, text))
 
 
@@ -419,11 +419,19 @@ class IncidentsScreen(LoadedScreen):
 
     @on(IncidentList.ActRequested)
     async def _handle_act(self, message: IncidentList.ActRequested) -> None:
-        """Open the input line for a note, or pass the request to the app; a row without a ticket gets a message."""
         message.stop()
+        if self.query_one(IncidentList).tickets_loaded:
+            await self._act_on_ticket(message)
+        else:  # a key that comes before the first answer is meant for the same ticket
+            self.run_worker(self._load_and_act(message), name="early act", group="early act")
+
+    async def _load_and_act(self, message: IncidentList.ActRequested) -> None:
+        await self._load_or_explain()
+        await self._act_on_ticket(message)
+
+    async def _act_on_ticket(self, message: IncidentList.ActRequested) -> None:
+        """Open the input line for a note, or pass the request to the app; a row without a ticket gets a message."""
         shown = self.query_one(IncidentList)
-        if not shown.tickets_loaded:  # a key that comes before the first answer is meant for the same ticket
-            await self._load_or_explain()
         ticket = shown.find_ticket(shown.cursor)
         if ticket is None:
             self.console.show_notice(shown.problem or NO_TICKET, "warn")

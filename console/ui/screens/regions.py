@@ -51,7 +51,7 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         if old.sight is Sight.REGIONS and new.sight is not Sight.REGIONS and self.is_current:
-            self.dismiss()
+            self.close()
             return
         self._set_watching(self.is_current)  # the session may be newer than the screen
         self.call_after_refresh(self._show_selected)

@@ -143,8 +143,8 @@ class SearchScreen(ConsoleScreen):
         self.query_one(FoundText).show_result(found, lines)
 
     @on(Listing.Moved)
-    async def _handle_move(self) -> None:
-        await self._show_selected()
+    def _handle_move(self) -> None:
+        self.run_worker(self._show_selected, name="result", group="result", exclusive=True)  # type: ignore[arg-type]
 
     @on(Listing.Chosen)
     def _open_chosen(self) -> None:

@@ -11,12 +11,16 @@ from rich.color import ColorSystem
 from rich.console import RenderableType
 from textual import constants
 from textual._compositor import ChopsUpdate, LayoutUpdate
+from textual._context import active_message_pump
 from textual.app import App
 from textual.driver import Driver
 from textual.geometry import Offset, Region
+from textual.message import Message
+from textual.message_pump import MessagePump
 from textual.screen import Screen
 from textual.timer import Timer
 from textual.widget import Widget
+from textual.worker import WorkerFailed
 
 from .image import CellUpdate, Piece, TerminalImage, list_pieces
 
@@ -64,6 +68,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._link = TerminalLink()
         self._resized: Timer | None = None
         self._changed_rows: dict[Board, set[Region]] = {}
+        self._has_started = False
 
     def get_driver_class(self) -> type[Driver]:
         """Return Textual's driver with the console's own handling of input."""
@@ -156,6 +161,34 @@ class TerminalApp(App[int], inherit_bindings=False):
         if self._driver is not None:
             self._driver.write(sequence)
             self._driver.flush()
+
+    async def _dispatch_message(self, message: Message) -> None:
+        try:
+            await super()._dispatch_message(message)
+        except Exception as error:
+            if not self._has_started:
+                raise
+            self._handle_exception(error)
+
+    async def _ready(self) -> None:
+        await super()._ready()
+        self._has_started = True
+
+    def _handle_exception(self, error: Exception) -> None:
+        self.handle_error(error)
+
+    def handle_error(self, error: Exception) -> None:
+        """Report an error and go on. Only an error that keeps the app from running ends it."""
+        if not (self._has_started and self.is_running):
+            super()._handle_exception(error)
+            return
+        self._exception = self._exception or error  # Textual's `run_test` raises it at its end
+        cause = error.error if isinstance(error, WorkerFailed) else error
+        self.report_error(cause, active_message_pump.get(self))
+
+    def report_error(self, error: BaseException, source: MessagePump) -> None:
+        """Handle an error of a widget, a timer or a worker, after which the app goes on."""
+        raise NotImplementedError
 
     def note_crash(self) -> None:
         """Handle the exception that ends the app, in place of Textual's traceback."""

@@ -9,9 +9,9 @@ from rich.segment import Segment
 from rich.style import Style
 from textual.geometry import Region
 from textual.strip import Strip
-from textual.widget import Widget
 
 from console.ui.styled_text import EMPTY_LINE, STYLE_NAMES, TEXT_STYLE, Line, Span, count_cells, measure_width, pad
+from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.terminal.image import Piece
 
 # The background of the selected row covers neither the frame nor text with its own background.
@@ -49,7 +49,7 @@ class RowWriter(Protocol):
         """Draw these parts of a board again."""
 
 
-class Board(Widget):
+class Board(ErrorBoundary):
     """A widget that shows the lines last given to `paint`."""
 
     ALLOW_SELECT = False

@@ -1,0 +1,206 @@
+"""Test that no sequence of keys ends or blocks the console, and that it outlives errors in its own code."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import random
+
+import pytest
+from textual import events
+from textual.geometry import Size
+from textual.keys import key_to_character
+
+from console.ui.keys import KEY_TABLE, list_command_keys
+from console.ui.messages import CommandEntered
+from console.ui.overlays.base import Overlay
+from console.ui.panes.faults import Faults
+from console.ui.screens.audit import AuditScreen
+from console.ui.screens.consistency import CheckDialog
+from console.ui.screens.dashboard import Dashboard
+from console.ui.terminal.error_boundary import ErrorBoundary
+from tests.marks import parametrize_first_quick
+
+from . import fake_session, fakes
+from .driving import open_app, open_failing_app
+from .fake_session import FakeSession
+
+ENDING_ACTIONS = ("quit", "quit-soft", "copy-or-quit", "suspend", "detach")
+ENDING_KEYS = {name for key in KEY_TABLE if key.id in ENDING_ACTIONS for name in key.keys.split(",")}
+KEYS = sorted({name for key in KEY_TABLE for name in key.keys.split(",")} - ENDING_KEYS - {""})
+COMMON_KEYS = ["enter", "enter", "escape", "escape", "ctrl+r", "j"]
+COMMANDS = [
+    *(key.verb for key in list_command_keys() if key.id not in ENDING_ACTIONS),
+    *("inject kill tikv1", "check stale", "check start", "search kill", "ask why", "logs tikv1", "details pd0"),
+]
+OPENING_KEYS = ["f", "C", "r", "i", "t", "e", "R", "L", "K", "o", "M", "w", "Q", "ctrl+f", "enter", "question_mark"]
+SIZES = [(80, 24), (120, 40), (160, 48), (40, 12), (8, 3)]
+BURSTS = 25
+
+
+class Gate:
+    """Delays every answer of the fake session until the test lets it through."""
+
+    def __init__(self, monkeypatch):
+        self.waiting = []
+        self.is_open = False
+        for _, kind in inspect.getmembers(fake_session, inspect.isclass):
+            if kind.__module__ == fake_session.__name__:
+                for name, method in inspect.getmembers(kind, inspect.iscoroutinefunction):
+                    monkeypatch.setattr(kind, name, self._delay(method))
+
+    def _delay(self, method):
+        async def answer_later(*arguments, **options):
+            if not self.is_open:
+                self.waiting.append(released := asyncio.Event())
+                await released.wait()
+            return await method(*arguments, **options)
+
+        return answer_later
+
+    def release_one(self, chance):
+        if self.waiting:
+            self.waiting.pop(chance.randrange(len(self.waiting))).set()
+
+    def open(self):
+        self.is_open = True
+        while self.waiting:
+            self.waiting.pop().set()
+
+
+@pytest.fixture
+def gate(monkeypatch):
+    return Gate(monkeypatch)
+
+
+def post_keys(app, *keys):
+    """Post keys without waiting for any effect, as a browser or a slow link delivers them."""
+    for key in keys:
+        app.post_message(events.Key(key, key_to_character(key)))
+
+
+def act_at_random(d, gate, chance, opening_key):
+    match chance.choices(["key", "common", "open", "command", "answer", "resize", "view"], [5, 6, 3, 1, 3, 1, 1])[0]:
+        case "key":
+            post_keys(d.app, chance.choice(KEYS))
+        case "common":
+            post_keys(d.app, chance.choice(COMMON_KEYS))
+        case "open":
+            post_keys(d.app, opening_key)
+        case "command":
+            d.app.post_message(CommandEntered(chance.choice(COMMANDS)))
+        case "answer":
+            gate.release_one(chance)
+        case "resize":
+            size = Size(*chance.choice(SIZES))
+            d.app.post_message(events.Resize(size, size))
+        case "view":
+            d.session.set(chance.choice(list(fakes.STATES.values())))
+            d.app.tick()
+
+
+async def wait_for_operator(d):
+    """Wait until every action of the operator has its result."""
+    await d.wait_until_idle()
+    while workers := [worker for worker in d.app.workers if worker.group == "operator" and not worker.is_finished]:
+        await asyncio.wait([worker._task for worker in workers])
+        await d.wait_until_idle()
+
+
+@parametrize_first_quick("seed", range(2 * len(OPENING_KEYS)))
+async def test_random_keys_leave_the_screen_and_the_kill_switch_working(seed, gate, tmp_path):
+    chance = random.Random(seed)
+    opening_key = OPENING_KEYS[seed % len(OPENING_KEYS)]
+    async with open_app(screenshot_dir=tmp_path) as d:
+        for _ in range(BURSTS):
+            for _ in range(chance.randint(1, 8)):
+                act_at_random(d, gate, chance, opening_key)
+                for _ in range(chance.choice([0, 0, 1, 3, 10])):
+                    await asyncio.sleep(0)
+            await (d.pilot.pause() if chance.random() < 0.3 else d._drain())
+        gate.open()
+        await wait_for_operator(d)
+        await d.show(fakes.build_injected())
+        assert not d.app.error_places
+        assert list(d.app.screen.query(Overlay)) == ([d.overlay] if d.overlay else [])
+        assert d.overlay is None or d.overlay in d.app.focused.ancestors
+        widgets = d.app.screen.query("*").exclude(".-textual-system")
+        assert all(isinstance(widget, ErrorBoundary) for widget in widgets)
+
+        reverts = len(d.session.list_calls("revert_all"))
+        await d.press("ctrl+r")
+        await wait_for_operator(d)
+        assert len(d.session.list_calls("revert_all")) == reverts + 1
+        await d.press(*["escape"] * 4 * len(d.app.screen_stack))
+        assert d.is_screen(Dashboard)
+        assert d.overlay is None
+
+
+async def test_enter_waits_for_the_preview_of_a_check(gate):
+    async with open_app() as d:
+        await d.press("C", "enter")
+        assert d.is_overlay(CheckDialog)
+        gate.open()
+        await wait_for_operator(d)
+        assert len(d.session.list_calls("start check")) == 1
+        assert d.overlay is None
+
+
+async def test_escape_cancels_a_check_that_waits_for_its_preview(gate):
+    async with open_app() as d:
+        await d.press("C", "enter", "escape")
+        gate.open()
+        await wait_for_operator(d)
+        assert not d.session.list_calls("start check")
+
+
+def fail(*_):
+    raise RuntimeError("it broke")
+
+
+@pytest.mark.parametrize(("key", "call"), [("d", "diagnose"), ("y", "toggle_load")], ids=["handler", "worker"])
+async def test_an_error_of_a_key_is_one_line_and_a_traceback_in_the_log(key, call, caplog):
+    async with open_failing_app(FakeSession(fail_on=call)) as d:
+        await d.press(key, key)
+        assert f"RuntimeError: {call} broke" in d.notice
+        assert "sk-ant-secret" not in d.screen_text
+        assert [record.exc_info[0] for record in caplog.records if record.levelno == logging.ERROR] == [RuntimeError]
+        await d.press("ctrl+r")
+        assert d.session.list_calls("revert_all")
+
+
+async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
+    async with open_failing_app() as d:
+        monkeypatch.setattr(Faults, "rebuild", fail)
+        await d.show(fakes.build_diagnosed())
+        assert "it broke" in d.notice
+        assert all(pane.view is d.app.view for pane in d.app.current.panes)
+        monkeypatch.undo()
+        await d.press("3")
+        assert "kill" in d.read_text(Faults)
+
+
+@pytest.mark.parametrize(
+    ("key", "kind", "method"),
+    [("L", AuditScreen, "compose_body"), ("C", CheckDialog, "set_up")],
+    ids=["screen", "dialog"],
+)
+async def test_what_cannot_be_built_is_closed_again(key, kind, method, monkeypatch):
+    monkeypatch.setattr(kind, method, fail)
+    async with open_failing_app() as d:
+        await d.press(key)
+        assert d.is_screen(Dashboard)
+        assert d.overlay is None
+        assert "it broke" in d.notice
+
+
+async def test_another_process_reverts_if_the_kill_switch_fails():
+    started = []
+    session = FakeSession(fail_on="revert_all")
+    async with open_failing_app(session, revert_by_process=lambda: started.append("revert")) as d:
+        await d.press("ctrl+r")
+        await wait_for_operator(d)
+        assert started == ["revert"]
+        assert d.overlay is None
+        assert "revert_all broke" in d.notice
