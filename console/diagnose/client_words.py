@@ -122,7 +122,8 @@ def _describe_loss(load: LoadAccount, usual: float, *, is_open: bool) -> str:
 def _format_stall(stall: Stall) -> str:
     longest = format_duration(stall.longest_s)
     total = format_duration(stall.total_s)
-    return total if longest == total else f"{longest} ({total} in all)"
+    details = ", ".join(filter(None, (stall.gap_words, "" if longest == total else f"{total} in all")))
+    return f"{longest} ({details})" if details else longest
 
 
 def _format_present_stall(stall: Stall) -> str:

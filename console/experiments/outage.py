@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from console.model.client_account import measure_load_stall
+from console.model.cluster import Interval
 from console.model.experiment import Sample
 from console.model.run_behaviour import format_number
 
@@ -25,7 +28,8 @@ class RunOutage:
     low_s: float
     lost: float
     baseline: float  # operations/s before the injection
-    longest_s: float = 0.0  # the longest time without any operation
+    longest_s: float = 0.0  # the longest outage, from its first second to its last
+    longest_gap_s: float = 0.0  # the longest time without any operation
     is_by_reads: bool = False  # it is a stall of the console's own reads, and nobody counted operations
 
 
@@ -36,26 +40,37 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
     before = criteria.measure_baseline(samples)
     if not before or not criteria.is_counted_by_client(samples):
         return None
-    none = low = lost = current = longest = 0.0
+    none = low = lost = gap = longest_gap = 0.0
+    intervals = list[Interval]()
     for a, b in pairwise(s for s in samples if s.phase != "baseline" and s.ops is not None):
         ops = a.ops or 0.0
         seconds = b.t - a.t
-        current = current + seconds if ops == 0 else 0.0
-        longest = max(longest, current)
+        gap = gap + seconds if ops == 0 else 0.0
+        longest_gap = max(longest_gap, gap)
+        intervals.append(Interval(b.t, seconds, round(ops * seconds), ops, mean_us=None, errors=0, p99_us=None))
         if ops < MAX_LOW_SHARE * before:
             low = low + seconds
             lost = lost + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
-    return RunOutage(none, low, lost, before, longest)
+    return RunOutage(none, low, lost, before, measure_load_stall(intervals, before).longest_s, longest_gap)
 
 
 def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
     """Return the stall of the console's own reads; None if they had none. Each sample has the length of it so far."""
-    lengths = [s.stalled_s for s in samples if s.phase != "baseline" and s.stalled_s is not None]
-    stretches = [length for length, following in pairwise([*lengths, 0.0]) if following < length]
-    if not stretches:
+    lengths = list[float]()
+    stalled_until = -math.inf
+    for sample in samples:
+        if sample.phase == "baseline" or not sample.stalled_s:
+            continue
+        is_same_outage = sample.t - sample.stalled_s < stalled_until  # it began before the last one was sampled
+        if is_same_outage:
+            lengths[-1] = max(lengths[-1], sample.stalled_s)
+        else:
+            lengths.append(sample.stalled_s)
+        stalled_until = sample.t
+    if not lengths:
         return None
-    return RunOutage(sum(stretches), sum(stretches), 0.0, 0.0, max(stretches), is_by_reads=True)
+    return RunOutage(sum(lengths), sum(lengths), 0.0, 0.0, max(lengths), max(lengths), is_by_reads=True)
 
 
 def find_outage(samples: Sequence[Sample]) -> RunOutage | None:
@@ -72,7 +87,11 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     if found is None or (all(ops is None for ops in later) and not found.is_by_reads):
         return None, _describe_unmeasured(samples) if later else ""
     sentence = ""
-    if found.longest_s >= MIN_OUTAGE_S:
+    if round(found.longest_s) > round(found.longest_gap_s):
+        sentence = f"The longest outage lasted {found.longest_s:.0f} s"
+        if found.longest_gap_s >= MIN_OUTAGE_S:
+            sentence += f"; nothing was served for {found.longest_gap_s:.0f} s at a stretch"
+    elif found.longest_s >= MIN_OUTAGE_S:
         total = f" at a stretch, {found.none_s:.0f} s in all" if round(found.none_s) > round(found.longest_s) else ""
         what = "The console's own reads stalled" if found.is_by_reads else "Nothing was served"
         sentence = f"{what} for {found.longest_s:.0f} s{total}"

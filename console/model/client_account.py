@@ -34,16 +34,27 @@ RECENT_INTERVALS = 3  # a figure is taken over so many, because a single second 
 
 @dataclass(frozen=True, slots=True)
 class Stall:
-    """The time in which requests were not served. It may have come in several stretches."""
+    """The outages in a stretch of time. Each counts from its first second to its last, across short returns."""
 
     longest_s: float = 0.0
     total_s: float = 0.0
-    present_s: float = 0.0  # the stretch that still goes on; 0 if none does
+    present_s: float = 0.0  # the outage in which nothing is served right now; 0 if there is none
+    longest_gap_s: float = 0.0  # the longest time without any return
 
     @property
     def has_happened(self) -> bool:
         """Whether it was more than one missed interval."""
         return self.total_s > MIN_STALL_S
+
+    @property
+    def gap_words(self) -> str:
+        """The longest gap, as in `longest gap 9 s`; empty if it is about as long as the longest outage."""
+        is_shorter = self.longest_s - self.longest_gap_s > MIN_STALL_S
+        return f"longest gap {format_duration(self.longest_gap_s)}" if is_shorter else ""
+
+    def summarize(self, bound: str = "") -> str:
+        """Return the longest outage in a few words, then `bound`, and the longest gap beside it."""
+        return ", ".join(filter(None, (f"stalled {format_duration(self.longest_s)}{bound}", self.gap_words)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,16 +124,22 @@ class ClientAccount:
         source = self.load if self.load is not None and self.load.is_by_client else self.reads
         return source is not None and source.waits.is_slow(source.waits.latest_ms)
 
-    def summarize(self) -> str:
-        """Return the worst that was measured in a few words, which say whose requests those were."""
+    def summarize(self, *, is_final: bool = True) -> str:
+        """Return the worst that was measured in a few words, which say whose requests those were.
+
+        Args:
+            is_final: If it is false, a stall that still goes on is given as a lower bound.
+        """
+        is_growing = not is_final and any(part and part.stall.present_s for part in (self.load, self.reads))
+        bound = " or more" if is_growing else ""
         load = self.load
         reads = self.reads
         if load is not None and load.is_by_client and load.stall.has_happened:
-            return f"clients stalled {format_duration(load.stall.longest_s)}"
+            return f"clients {load.stall.summarize(bound)}"
         if self.longer_stall_s is not None:
-            return f"clients stalled about {format_duration(self.longer_stall_s)}"
+            return f"clients stalled about {format_duration(self.longer_stall_s)}{bound}"
         if reads is not None and reads.stall.has_happened:
-            return f"own reads stalled {format_duration(reads.stall.longest_s)}"
+            return f"own reads {reads.stall.summarize(bound)}"
         if load is not None and load.is_by_client and load.usual and load.intervals >= RECENT_INTERVALS:
             is_felt = load.lowest < MIN_NORMAL_SHARE * load.usual or load.waits.is_slow(load.waits.worst_ms)
             return "clients slowed" if is_felt else "clients felt nothing"
@@ -218,15 +235,55 @@ def _sum_missing_s(intervals: Iterable[Interval], usual: float) -> float:
     return sum(interval.seconds * max(0.0, 1 - interval.ops / usual) for interval in intervals)
 
 
-def measure_load_stall(intervals: Iterable[Interval], usual: float) -> Stall:
-    """Return the time in which a client with this usual rate got next to nothing done."""
-    stretches = [0.0]
+def find_outages(intervals: Iterable[Interval], usual: float) -> list[list[Interval]]:
+    """Return the intervals of each outage of a client with this usual rate.
+
+    An outage begins with a gap, in which the client gets next to nothing done. While regions elect their leaders one
+    after the other, a few operations pass between further gaps. So the outage goes on until the client has done the
+    work of `RECENT_INTERVALS` usual intervals since a gap. It ends with its last gap, or with the last interval in
+    which the client had not resumed before that work was done.
+
+    Example, in percent of the usual rate: 0 0 0 18 0 145 23 412 510 is one outage of seven intervals.
+    """
+    outages = list[list[Interval]]()
+    since_gap = list[Interval]()  # the intervals after the present end of the last outage
+    work = math.inf  # since the last gap, in usual intervals
     for interval in intervals:
-        if interval.ops <= MAX_STALLED_SHARE * usual:
-            stretches[-1] += interval.seconds
-        else:
-            stretches.append(0.0)
-    return Stall(max(stretches), sum(stretches), stretches[-1])
+        is_open = work < RECENT_INTERVALS
+        if _is_gap(interval, usual):
+            if is_open:
+                outages[-1] += [*since_gap, interval]
+            else:
+                outages.append([interval])
+            since_gap = []
+            work = 0.0
+        elif is_open:
+            has_resumed = interval.ops >= MIN_RESUMED_SHARE * usual
+            was_low = bool(since_gap) and since_gap[-1].ops < MIN_RESUMED_SHARE * usual
+            if has_resumed and was_low and _sum_seconds(outages[-1]) > MIN_STALL_S:
+                outages[-1] += since_gap
+                since_gap = []
+            since_gap.append(interval)
+            work += min(1.0, interval.ops / usual) if usual else 1.0
+    return outages
+
+
+def _is_gap(interval: Interval, usual: float) -> bool:
+    return interval.ops <= MAX_STALLED_SHARE * usual
+
+
+def _sum_seconds(intervals: Iterable[Interval]) -> float:
+    return sum(interval.seconds for interval in intervals)
+
+
+def measure_load_stall(intervals: Sequence[Interval], usual: float) -> Stall:
+    """Return the stall of a client with this usual rate."""
+    outages = find_outages(intervals, usual)
+    if not outages:
+        return Stall()
+    lengths = [_sum_seconds(outage) for outage in outages]
+    gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, usual)) if is_gap]
+    return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], usual) else 0.0, max(gaps))
 
 
 def build_read_account(
@@ -251,17 +308,33 @@ def build_read_account(
     )
 
 
-def measure_read_stall(rounds: Iterable[ReadRound]) -> Stall:
-    """Return the time in which at least one read was stalled. The waits of several regions overlap."""
-    stretches = [0.0]
+def find_read_outages(rounds: Iterable[ReadRound]) -> list[list[ReadRound]]:
+    """Return the stalled rounds of each outage. It is over once reads were served for `RECENT_INTERVALS` rounds."""
+    outages = list[list[ReadRound]]()
     stalled_until = -math.inf
     for result in rounds:
         if not result.is_stall:
-            stretches.append(0.0)
             continue
-        stretches[-1] += min(result.waited_s, result.t - stalled_until)
+        if result.t - result.waited_s - stalled_until >= RECENT_INTERVALS * result.seconds:
+            outages.append([])
+        outages[-1].append(result)
         stalled_until = result.t
-    return Stall(max(stretches), sum(stretches), stretches[-1])
+    return outages
+
+
+def measure_read_stall(rounds: Sequence[ReadRound]) -> Stall:
+    """Return the time in which at least one read was stalled. The waits of several regions overlap."""
+    lengths = [_measure_rounds(outage) for outage in find_read_outages(rounds)]
+    if not lengths:
+        return Stall()
+    gaps = [_measure_rounds(list(run)) for is_stall, run in groupby(rounds, lambda each: each.is_stall) if is_stall]
+    longest_s = max(lengths)
+    return Stall(longest_s, sum(lengths), lengths[-1] if rounds[-1].is_stall else 0.0, min(max(gaps), longest_s))
+
+
+def _measure_rounds(stalled: Sequence[ReadRound]) -> float:
+    """Return the time from the beginning of the first round's oldest read to the end of the last round."""
+    return stalled[0].waited_s + stalled[-1].t - stalled[0].t
 
 
 def _measure_first_return(rounds: Iterable[ReadRound]) -> float:

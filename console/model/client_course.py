@@ -15,6 +15,8 @@ from .client_account import (
     RECENT_INTERVALS,
     USUAL_INTERVALS,
     Stall,
+    find_outages,
+    find_read_outages,
     find_telling_round,
     measure_load_stall,
     measure_read_stall,
@@ -85,13 +87,20 @@ def _split_into_runs(marked: Sequence[MarkedInterval]) -> list[list[MarkedInterv
 
 def _find_losses(run: Sequence[MarkedInterval], usual: float) -> list[Loss]:
     """Return the losses of one run of a client. Without an incident only a deep fall counts: a rate may waver."""
+    intervals = [interval for interval, _ in run]
+    times_in_outage = {interval.t for outage in find_outages(intervals, usual) for interval in outage}
 
-    def is_low(marked: MarkedInterval) -> bool:
-        interval, is_in_trouble = marked
-        return interval.ops <= (MIN_NORMAL_SHARE if is_in_trouble else MIN_RESUMED_SHARE) * usual
+    def is_low(place: int) -> bool:
+        interval, is_in_trouble = run[place]
+        share = MIN_NORMAL_SHARE if is_in_trouble else MIN_RESUMED_SHARE
+        return interval.ops <= share * usual or interval.t in times_in_outage
 
-    stretches = ([interval for interval, _ in group] for low, group in groupby(run, is_low) if low)
-    losses = (Loss(low[0].t - low[0].seconds, low[-1].t, measure_load_stall(low, usual)) for low in stretches)
+    losses = list[Loss]()
+    for places in (list(group) for low, group in groupby(range(len(run)), is_low) if low):
+        first = intervals[places[0]]
+        # The interval after the loss tells whether the client has resumed.
+        stall = measure_load_stall(intervals[places[0] : places[-1] + 2], usual)
+        losses.append(Loss(first.t - first.seconds, intervals[places[-1]].t, stall))
     return [loss for loss in losses if loss.ended - loss.began > MIN_STALL_S]
 
 
@@ -101,8 +110,8 @@ def _is_counting(cluster: Cluster) -> bool:
 
 
 def _trace_reads(rounds: Sequence[ReadRound]) -> ClientCourse:
-    stretches = [list(group) for is_stall, group in groupby(rounds, lambda result: result.is_stall) if is_stall]
-    losses = tuple(Loss(each[0].t - each[0].waited_s, each[-1].t, measure_read_stall(each)) for each in stretches)
+    outages = find_read_outages(rounds)
+    losses = tuple(Loss(each[0].t - each[0].waited_s, each[-1].t, measure_read_stall(each)) for each in outages)
     intervals = [_convert_round(result) for result in rounds]
     return ClientCourse(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
 

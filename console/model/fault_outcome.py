@@ -37,8 +37,6 @@ class FaultOutcome:
 def build_outcome(timer: Timer, view: View) -> FaultOutcome:
     """Return the outcome of a timer's fault; of one that still runs, as far as it is known."""
     account = timer.clients or build_account(view.cluster, timer.zero, None)
-    clients = account.summarize()
-    is_unfinished = timer.running and any(part and part.stall.present_s for part in (account.load, account.reads))
     diagnosis = view.verdicts.get(timer.incident)
     title = timer.title
     if not timer.injection and diagnosis is not None and title.startswith(UNANNOUNCED_PREFIX):
@@ -47,7 +45,7 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
         title=title,
         detected_s=None if timer.detected is None or timer.before else max(0.0, timer.detected - timer.zero),
         pd_noticed_s=None if timer.pd_noticed is None or timer.before else max(0.0, timer.pd_noticed - timer.zero),
-        clients=f"{clients} or more" if is_unfinished and account.stalled_s else clients,
+        clients=account.summarize(is_final=not timer.running),
         is_injected=bool(timer.injection),
         is_in_force=timer.running and timer.reverted is None,
         began_before_session=timer.before,

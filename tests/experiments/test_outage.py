@@ -18,8 +18,10 @@ from tests.experiments.test_protocol import FakeWorld, run_experiment
         ([90, 80, 100], 0, ""),
         ([40, 40, 100], 0, "Throughput was below half of the baseline for 2 s"),
         ([0, 0, 0, 40, 100], 3, "Nothing was served for 3 s"),
-        ([0, 0, 100, 0, 0, 0, 100], 3, "Nothing was served for 3 s at a stretch, 5 s in all"),
-        ([0, 1, 1, 100], 1, "Nothing was served for 1 s, and less than half of the baseline for 3 s"),
+        ([0, 0, 100, 100, 100, 0, 0, 0, 100], 3, "Nothing was served for 3 s at a stretch, 5 s in all"),
+        ([0, 0, 100, 0, 0, 0, 100], 6, "The longest outage lasted 6 s; nothing was served for 3 s at a stretch"),
+        ([1, 1, 1, 100], 3, "The longest outage lasted 3 s"),
+        ([0, 40, 40, 100], 1, "Nothing was served for 1 s, and less than half of the baseline for 3 s"),
         ([None, None], None, "Throughput was not measured, so an outage would not show"),
     ],
 )

@@ -1,0 +1,55 @@
+"""Test that an outage in several stretches is told as one, in the account and on the chart alike."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.diagnose.client_words import describe_account
+from console.model.client_account import build_account, measure_read_stall
+from console.model.client_course import trace_clients
+from console.model.cluster import Cluster, Interval, Workload
+from console.model.reads import ReadRound
+
+CALM = [100] * 20
+
+
+def build_cluster(percents):
+    intervals = tuple(Interval(t, 1.0, ops, ops, 1000.0, 0, None) for t, ops in enumerate([*CALM, *percents], 1))
+    return Cluster(t=intervals[-1].t, workload=Workload(intervals=intervals))
+
+
+# The first four series are of go-ycsb on a real TiKV, under a kill, a pause, a kill and flapping.
+@pytest.mark.parametrize(
+    ("percents", "summary"),
+    [
+        ([0] * 10 + [18, 0, 145, 23, 412, 510, 478], "clients stalled 14 s, longest gap 10 s"),
+        ([0] * 16 + [12, 62, 0, 0, 77, 227, 682], "clients stalled 20 s, longest gap 16 s"),
+        ([0] * 9 + [17, 2, 3, 25, 108, 0, 118, 727], "clients stalled 15 s, longest gap 9 s"),
+        ([0] * 4 + [182, 400, 333, 102, 88, 8] + [0] * 4 + [210, 483], "clients stalled 4 s"),
+        ([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17 s, longest gap 9 s"),
+        ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3 s"),
+        ([0, 0] + [40] * 60 + [0, 0, 0, 100], "clients stalled 3 s"),
+        ([0, 20, 100, 100, 100], "clients slowed"),
+    ],
+)
+def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
+    cluster = build_cluster(percents)
+    account = build_account(cluster, len(CALM), cluster.t)
+    assert account.summarize() == summary
+    charted_s = max(loss.stall.longest_s for loss in trace_clients(cluster, ()).losses)
+    assert charted_s == account.load.stall.longest_s
+
+
+def test_the_count_goes_on_in_the_second_stretch():
+    cluster = build_cluster([0] * 9 + [40, 135, 60, 0])
+    account = build_account(cluster, len(CALM), None)
+    assert trace_clients(cluster, ()).present_loss.stall.present_s == 13
+    assert describe_account(account, is_open=True) == "Clients have been stalled for 13 s."
+    assert account.summarize(is_final=False) == "clients stalled 13 s or more, longest gap 9 s"
+
+
+@pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
+def test_own_reads_that_are_served_for_a_moment_have_one_outage(served_rounds, longest_s):
+    waits = [1, 2, 3, 4, 5, *[0] * served_rounds, 1, 2, 3, 4, 0]
+    stall = measure_read_stall([ReadRound(1.0, 3, waited_s=wait, t=t) for t, wait in enumerate(waits, 1)])
+    assert (stall.longest_s, stall.longest_gap_s, stall.present_s) == (longest_s, 5, 0)
