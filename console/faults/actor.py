@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
-from console.model.cluster import Cluster
 from console.model.fault import (
     ASKED_FOR,
     DETACHED_OWNER,
@@ -22,7 +21,7 @@ from console.storage import Database, StorageError
 from console.storage.labs import remember_lab
 
 from .apply import Applier
-from .injection_planner import InjectionPlanner
+from .injection_planner import ClusterReader, InjectionPlanner
 from .lab import Lab
 from .lab_control import LabControl, Policy
 from .own_load import find_kind
@@ -78,11 +77,11 @@ class Actor(LabControl):
         if checking is not None:
             await checking
 
-    async def preview(self, request: InjectionRequest, cluster: Cluster, now: float) -> Preview:
+    async def preview(self, request: InjectionRequest, read_cluster: ClusterReader) -> Preview:
         """Return what the request would do and whether the guard allows it. Changes nothing."""
-        return await self._planner.preview(request, cluster, now)
+        return await self._planner.preview(request, read_cluster)
 
-    async def inject(self, request: InjectionRequest, cluster: Cluster, now: float) -> tuple[Injection, ...] | Refusal:
+    async def inject(self, request: InjectionRequest, read_cluster: ClusterReader) -> tuple[Injection, ...] | Refusal:
         """Ask the guard, write to the journal, act, and verify. Each refusal and each injection gets an audit row."""
         kill_switch_count = self._kill_switch_count
         asked = {"kind": request.kind, "target": request.selector, "params": request.params}
@@ -91,7 +90,7 @@ class Actor(LabControl):
             return kill_switch_count != self._kill_switch_count
 
         async with self._inject_lock:
-            planned = await self._planner.plan(request, cluster, now)
+            planned = await self._planner.plan(request, read_cluster)
             if not isinstance(planned, Refusal) and is_halted():
                 planned = Refusal("DISARMED", "the kill switch was pressed in the meantime")
             if isinstance(planned, Refusal):

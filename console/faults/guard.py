@@ -62,6 +62,11 @@ def find_refusal(situation: Situation) -> Refusal | None:
     return None
 
 
+def is_refused_only_for_replicas(situation: Situation) -> bool:
+    """Return whether the request would pass if the replicas that lag behind had caught up."""
+    return find_refusal(situation) is not None and find_refusal(replace(situation, shortage=ReplicaShortage())) is None
+
+
 def describe_disarmed(reason: str) -> str:
     """Return the message for a request to a disarmed console, with the ways to arm it.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -29,12 +30,15 @@ from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
-from .pd_queries import RegionHolders
+from .pd_queries import SHARED_ANSWER_S, RegionHolders
 from .platform import get_platform
 from .replica_shortage import ReplicaShortage
 from .target_selection import SelectorError, parse_region, select_sides, select_targets
 
 CALL_AFTER_GRACE_S = 20.0  # for killing the process, starting it again and seeing that
+REPLICA_WAIT_S = 10.0  # for replicas that lag behind, as they often do while PD moves leaders or regions
+
+ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the cluster as it is observed now, and the time
 
 
 class InjectionPlanner:
@@ -49,15 +53,16 @@ class InjectionPlanner:
         self._platform = get_platform(self._lab)
         self._kinds = self._platform.kinds
 
-    async def preview(self, request: InjectionRequest, cluster: Cluster, now: float) -> Preview:
+    async def preview(self, request: InjectionRequest, read_cluster: ClusterReader) -> Preview:
         """Return what the request would do and whether the guard allows it. Raises PlatformError."""
         if (kind := self._choose_kind(request)) is None:
             return Preview(request.kind, (), "", "", "", 0.0, "", self._refuse_unknown_kind(request.kind))
         try:
-            situation = await self._read_situation(kind, request, cluster, now)
+            situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
             refusal = Refusal("BAD_SELECTOR", str(error))
             return Preview(request.kind, (), kind.spec.mechanism, kind.spec.signature, "", 0.0, "", refusal)
+        cluster = situation.cluster
         undos: list[Undo] = []
         slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
@@ -115,20 +120,20 @@ class InjectionPlanner:
             effects.append(predict_effect(situation.fault, situation.params, use))
         return min(effects, key=lambda effect: effect.is_felt, default=Effect())
 
-    async def plan(self, request: InjectionRequest, cluster: Cluster, now: float) -> list[Injection] | Refusal:
+    async def plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> list[Injection] | Refusal:
         """Return the injections to write to the journal, one for each target, or the reason for refusing."""
         try:
-            return await self._plan(request, cluster, now)
+            return await self._plan(request, read_cluster)
         finally:
             self._request_count += 1
 
-    async def _plan(self, request: InjectionRequest, cluster: Cluster, now: float) -> list[Injection] | Refusal:
+    async def _plan(self, request: InjectionRequest, read_cluster: ClusterReader) -> list[Injection] | Refusal:
         if (kind := self._choose_kind(request)) is None:
             return self._refuse_unknown_kind(request.kind)
         try:
             await self._control.refresh()
             await self._close_removed()
-            situation = await self._read_situation(kind, request, cluster, now)
+            situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
             return Refusal("BAD_SELECTOR", str(error))
         except (PlatformError, StorageError) as error:
@@ -161,6 +166,18 @@ class InjectionPlanner:
         stuck = [i for i in self._control.live if i.state.stuck]
         for closed in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
             self._control.registry.put(closed)
+
+    async def _wait_for_replicas(
+        self, kind: FaultKind[Any, Any], request: InjectionRequest, read_cluster: ClusterReader
+    ) -> Situation:
+        """Return the situation. While only lagging replicas forbid the request, read all of it anew for a while."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + REPLICA_WAIT_S
+        situation = await self._read_situation(kind, request, *read_cluster())
+        while guard.is_refused_only_for_replicas(situation) and loop.time() < deadline:
+            await asyncio.sleep(SHARED_ANSWER_S)
+            situation = await self._read_situation(kind, request, *read_cluster())
+        return situation
 
     async def _read_situation(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float

@@ -45,6 +45,9 @@ class Glance:
         self.cluster = fold(self.cluster, clean_observation(obs, max(obs.t, self.cluster.t)))
         self._changes.note_change()
 
+    def _read_cluster(self) -> tuple[Cluster, float]:
+        return self.cluster, self._clock.now()
+
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Wait until a condition is true; return False if it is still false after `seconds`."""
         return await self._changes.wait_until(condition, seconds)
@@ -56,14 +59,14 @@ class Glance:
     async def preview(self, request: InjectionRequest) -> Preview:
         """Return what an injection would do; the cluster is not touched."""
         try:
-            return await self.actor.preview(request, self.cluster, self._clock.now())
+            return await self.actor.preview(request, self._read_cluster)
         except PlatformError as error:
             return Preview(request.kind, (), "", "", "", 0.0, "", Refusal("CANNOT_CHECK", str(error)))
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault."""
-        done = await self.actor.inject(request, self.cluster, self._clock.now())
+        done = await self.actor.inject(request, self._read_cluster)
         for injection in () if isinstance(done, Refusal) else done:
             LOG.info("injected %s: %s on %s", injection.id, injection.kind, injection.component)
         return done

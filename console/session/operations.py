@@ -126,7 +126,7 @@ class Operations:
         try:
             for condition in request.abort_if:
                 abort_conditions.parse_condition(condition)
-            return await self.actor.preview(request, self._cluster, self._now())
+            return await self.actor.preview(request, self._read_cluster)
         except abort_conditions.AbortError as error:
             return _build_refused_preview(request.kind, Refusal("BAD_ABORT", str(error)))
         except PlatformError as error:
@@ -163,9 +163,12 @@ class Operations:
         self._changed()
         return done if isinstance(done, Refusal) else tuple(self.master.mask_secret(i) for i in done)
 
+    def _read_cluster(self) -> tuple[Cluster, float]:
+        return self._cluster, self._now()
+
     async def _inject_by_actor(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         assert self.actor is not None
-        return await self.actor.inject(request, self._cluster, self._now())
+        return await self.actor.inject(request, self._read_cluster)
 
     def _report_injection(self, injection: Injection, asked: float) -> None:
         began = injection.called if injection.called is not None else asked

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -66,5 +67,5 @@ async def _inject_faults(actor: Actor, count: int) -> None:
         now = time.monotonic()
         fresh = Cluster(t=now, sources={"docker": SourceHealth("docker", True, now, now, now)})
         request = InjectionRequest(FAULT_KINDS[n % len(FAULT_KINDS)], f"tikv{n}", {}, 600, allow_quorum_loss=True)
-        done = await actor.inject(request, fresh, now)
+        done = await actor.inject(request, partial(tuple, (fresh, now)))
         assert not isinstance(done, Refusal), done

@@ -126,7 +126,7 @@ async def main(database: str, url: str, project: str, kind: str, target: str, st
     now = time.monotonic()
     cluster = Cluster(t=now, sources={"docker": SourceHealth("docker", True, now, now, now)})
     done = await actor.inject(
-        InjectionRequest(kind, target, json.loads(params), 120, allow_quorum_loss=True), cluster, now
+        InjectionRequest(kind, target, json.loads(params), 120, allow_quorum_loss=True), lambda: (cluster, now)
     )
     if not isinstance(done, tuple):
         sys.exit(f"{done.code} {done.reason}")

@@ -34,6 +34,11 @@ ALL_KINDS = PLATFORMS["docker"].kinds
 KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.destroys_data}  # those of any lab in Docker
 
 
+def read_monitored_cluster() -> tuple[Cluster, float]:
+    """Return a monitored cluster and the time, as a session does for the guard."""
+    return build_monitored_cluster(), time.monotonic()
+
+
 def build_monitored_cluster() -> Cluster:
     """Return a cluster with fresh monitoring, which is all that the guard needs in these tests."""
     now = time.monotonic()
@@ -50,7 +55,7 @@ class Hand:
     async def inject(self, kind: str, target: str, duration_s: float | None = None, **params: float) -> Any:
         """Return the injection, or the refusal."""
         request = InjectionRequest(kind, target, params, duration_s, allow_quorum_loss=True)
-        done = await self.actor.inject(request, build_monitored_cluster(), time.monotonic())
+        done = await self.actor.inject(request, read_monitored_cluster)
         return done if isinstance(done, Refusal) else done[0]
 
     async def inject_or_fail(

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from console.faults import process
@@ -11,7 +9,7 @@ from console.faults.load_generator import Summary
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
 from .bed import Bed
-from .fixtures import Hand, Hands, Sessions, build_monitored_cluster
+from .fixtures import Hand, Hands, Sessions, read_monitored_cluster
 from .journal_file import map_states
 
 
@@ -23,7 +21,7 @@ async def test_a_rolling_restart_takes_one_after_the_other(bed: Bed, hands: Hand
     before = {s: (await bed.inspect(s))["State"]["StartedAt"] for s in services}
     began = await bed.read_time()
     done = await hand.actor.inject(
-        InjectionRequest("rolling-restart", "all-stores", {"grace": 1}), build_monitored_cluster(), time.monotonic()
+        InjectionRequest("rolling-restart", "all-stores", {"grace": 1}), read_monitored_cluster
     )
     assert not isinstance(done, Refusal), done
     assert [i.component for i in done] == [*services]
@@ -84,7 +82,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     monkeypatch.setattr(process, "read_summaries", read_old_client)
     monkeypatch.setattr(process, "MIN_STUCK_S", 0.0)
     request = InjectionRequest("rolling-restart", "tikv0,tikv1", {"grace": 1})
-    done = await hand.actor.inject(request, build_monitored_cluster(), time.monotonic())
+    done = await hand.actor.inject(request, read_monitored_cluster)
     assert not isinstance(done, Refusal), done
     assert [s for s in before if await read_start(s) == before[s]] == []
     assert "did not reconnect and was started again" in repr(done[0])
@@ -96,7 +94,7 @@ async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
 
     async def ask(hand: object, target: str, allow: bool) -> object:
         request = InjectionRequest("quorum-loss", target, {}, 60, allow_quorum_loss=allow)
-        return await hand.actor.inject(request, build_monitored_cluster(), time.monotonic())  # type: ignore[attr-defined]
+        return await hand.actor.inject(request, read_monitored_cluster)  # type: ignore[attr-defined]
 
     for hand, target, allow, code in (
         (wide, "majority", False, "QUORUM"),

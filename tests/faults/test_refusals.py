@@ -5,9 +5,16 @@ from __future__ import annotations
 import json
 import sqlite3
 import time
+from functools import partial
+from itertools import chain, repeat
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from console.faults import injection_planner
+from console.faults.pd_queries import PdQueries
+from console.faults.replica_shortage import ReplicaShortage
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -16,7 +23,7 @@ from console.tikv.placement_rules import Placement
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed
-from .fixtures import Hand, Hands, build_monitored_cluster
+from .fixtures import Hand, Hands, build_monitored_cluster, read_monitored_cluster
 from .journal_file import map_states
 
 NO_PARAMS: dict[str, float] = {}
@@ -50,7 +57,7 @@ async def test_a_refusal_touches_nothing(
 ) -> None:
     """A refusal leaves no event in the engine and no row in the journal, but a row in the audit log."""
     hand, began = await hands(**policy), await bed.read_time()
-    refused = await hand.actor.inject(request_, build_monitored_cluster(), time.monotonic())
+    refused = await hand.actor.inject(request_, read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert refused.code == code
     assert await bed.list_changes(began) == []
@@ -83,9 +90,7 @@ async def test_the_majority(bed: Bed, hand: Hand) -> None:
     """With one member down, the next would take the majority, whoever stopped the first."""
     await bed.run_docker("kill", bed.name("pd0"))
     for kind in ("kill", "pause", "stop", "partition", "restart"):
-        refused = await hand.actor.inject(
-            InjectionRequest(kind, "pd1", NO_PARAMS), build_monitored_cluster(), time.monotonic()
-        )
+        refused = await hand.actor.inject(InjectionRequest(kind, "pd1", NO_PARAMS), read_monitored_cluster)
         assert isinstance(refused, Refusal)
         assert refused.code == "QUORUM"
     assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
@@ -96,7 +101,7 @@ async def test_stale_monitoring(bed: Bed, hand: Hand) -> None:
     now = time.monotonic()
     old = SourceHealth("docker", True, now - 60, now - 60, now - 60)
     for cluster in (Cluster(), replace(build_monitored_cluster(), sources={"docker": old})):
-        refused = await hand.actor.inject(InjectionRequest("kill", "tikv1", NO_PARAMS), cluster, now)
+        refused = await hand.actor.inject(InjectionRequest("kill", "tikv1", NO_PARAMS), partial(tuple, (cluster, now)))
         assert isinstance(refused, Refusal)
         assert refused.code == "STALE_MONITORING"
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
@@ -149,8 +154,23 @@ async def test_as_many_stores_may_go_as_a_region_can_lose_peers(bed: Bed, hands:
     """The majority is that of a region, by PD's own rules, and not of the containers."""
     hand = await hands(limit=3)
     assert await hand.actor.lab.pd_queries.read_placement() == Placement.from_count(3)
-    refused = await hand.actor.inject(
-        InjectionRequest("kill", "n-2", NO_PARAMS), build_monitored_cluster(), time.monotonic()
-    )
+    refused = await hand.actor.inject(InjectionRequest("kill", "n-2", NO_PARAMS), read_monitored_cluster)
     assert isinstance(refused, Refusal)
     assert (refused.code, "1 of 3 may be lost" in refused.reason) == ("QUORUM", True)
+
+
+@pytest.mark.parametrize("catches_up", [True, False])
+async def test_the_guard_waits_a_while_for_a_replica_that_lags(hand: Hand, monkeypatch, catches_up: bool) -> None:
+    lagging = ReplicaShortage({12: frozenset({"tikv0", "tikv1"})})
+    answers = chain([lagging, lagging], repeat(ReplicaShortage() if catches_up else lagging))
+
+    async def find_shortage(_) -> ReplicaShortage:
+        return next(answers)
+
+    monkeypatch.setattr(PdQueries, "find_replica_shortage", find_shortage)
+    monkeypatch.setattr(injection_planner, "SHARED_ANSWER_S", 0.01)
+    if not catches_up:
+        monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
+    preview = await hand.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)
+    assert (preview.refusal is None) == catches_up
+    assert catches_up or "region 12 has 2 of 3 replicas up to date" in preview.refusal.reason

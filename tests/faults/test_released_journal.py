@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 from console.platforms.docker.lab import DockerLab
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed
-from .fixtures import Hands, build_monitored_cluster
+from .fixtures import Hands, read_monitored_cluster
 from .released_journal import build_same_request, map_rows_by_kind, revert_released, write_released_database
 from .test_crash import snapshot_cluster
 
@@ -23,7 +22,7 @@ async def test_a_released_row_reverts_its_fault(
     rows = ROWS_BY_KIND[kind]
     before = await snapshot_cluster(bed, kind)
     hand = await hands(limit=len(rows))
-    injections = await hand.actor.inject(build_same_request(lab, rows), build_monitored_cluster(), time.monotonic())
+    injections = await hand.actor.inject(build_same_request(lab, rows), read_monitored_cluster)
     assert isinstance(injections, tuple), injections
     for injection in injections:
         hand.actor.registry.forget(injection.id)  # From here on only the released journal knows of it.

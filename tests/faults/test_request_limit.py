@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import time
-
 from console.model.fault import InjectionRequest
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed
-from .fixtures import Hands, build_monitored_cluster
+from .fixtures import Hands, read_monitored_cluster
 
 ALL_STORES = "all-stores"
 
@@ -29,7 +27,7 @@ async def test_the_narrower_one_counts(
 ) -> None:
     hand = await hands(limit=console)
     request = InjectionRequest("pause", selector, {}, allow_quorum_loss=True, limit=asked)
-    refusal = (await hand.actor.preview(request, build_monitored_cluster(), time.monotonic())).refusal
+    refusal = (await hand.actor.preview(request, read_monitored_cluster)).refusal
     assert (refusal is None) is (most is None), refusal
     if most is not None and refusal is not None:
         assert refusal.code == "BLAST_RADIUS"

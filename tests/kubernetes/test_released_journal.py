@@ -12,7 +12,7 @@ from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage.database import open_database
 from tests.faults.bed import Bed
-from tests.faults.fixtures import build_monitored_cluster
+from tests.faults.fixtures import read_monitored_cluster
 from tests.faults.released_journal import (
     build_same_request,
     map_rows_by_kind,
@@ -34,7 +34,7 @@ async def test_a_released_row_reverts_its_fault(server: SimServer, kube: KubeSer
     try:
         async with open_database(tmp_path / "state") as db:
             actor = Actor(lab, db, Policy("tester", "a console that has died"), clock=time.monotonic)
-            injections = await actor.inject(build_same_request(lab, rows), build_monitored_cluster(), time.monotonic())
+            injections = await actor.inject(build_same_request(lab, rows), read_monitored_cluster)
         assert isinstance(injections, tuple), injections
         assert count_objects(server, kube) == 1
 
