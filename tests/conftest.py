@@ -47,7 +47,7 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup() -> None:
-    """Begin no test once the time of CI is over. `tests/run.py` counts those tests, and CI names them as unchecked."""
+    """Begin no test once the time of CI is over. `tests/run.py` counts those tests, and fails if there is one."""
     if time.time() > float(os.environ.get(DEADLINE_VARIABLE) or "inf"):
         pytest.skip(OUT_OF_TIME)
 

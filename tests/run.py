@@ -17,18 +17,13 @@ from collections import Counter
 from pathlib import Path
 
 PYTEST = [sys.executable, "-m", "pytest", "-q", "--no-header"]
-DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix seconds, after which no test begins
+DEADLINE_VARIABLE = "CHAOS_TESTS_UNTIL"  # Unix seconds, after which no test begins and the run fails
 OUT_OF_TIME = "the time of CI was over"
-NOT_CHECKED = 77  # the exit code if no test failed, and some were left out for that reason
 YIELDING = ["nice", "-n", "10"]
 CORES = min(4, os.cpu_count() or 1)
 UNIT_OPTIONS = ["-n", str(2 * CORES), "--dist", "worksteal"]  # some tests wait for a process
 # A cache of its own, because both runs go on at once.
 ENGINE_OPTIONS = ["-o", "addopts=--strict-markers -ra", "-o", "cache_dir=.pytest_cache/engine", "tests/engine"]
-
-
-# On a real engine tests/engine runs all of them, so `--rest` does not run them on the simulated one as well.
-REPEATED = ("composite", "crash", "every_kind", "held_fault", "networks", "orphans", "refusals", "reverting", "signals")
 
 
 def main() -> int:
@@ -46,15 +41,13 @@ def main() -> int:
         print(f"engine tests: left out, because no Docker engine can be used here ({reason})", flush=True)
     else:
         clusters = CORES + 1 if arguments else 1  # each worker has its own, and mostly waits for it
-        if arguments:
-            runs[0] += [f"--ignore=tests/faults/test_{name}.py" for name in REPEATED]
         # What starts clusters of its own is in one group, so that one worker has them, one after the other.
         runs.append([*ENGINE_OPTIONS, "-n", str(clusters), "--dist", "loadgroup", "-m", f"engine and {chosen}"])
     # The thorough ones keep both cores busy by themselves; side by side they would starve each other's processes.
     codes = [code for run in reversed(runs) for code in run_together([run])] if arguments else run_together(runs)
     if not arguments:
         print("tests marked `thorough`: left out; `make test ARGS=--rest` runs them, as CI does")
-    return next((code for code in codes if code not in (0, NOT_CHECKED)), max(codes))
+    return next((code for code in codes if code), 0)
 
 
 def run_together(runs: list[list[str]]) -> list[int]:
@@ -84,7 +77,7 @@ def run_together(runs: list[list[str]]) -> list[int]:
             for reason, count in skipped.most_common():
                 print(f"{count} left out: {reason}", flush=True)
             if skipped[OUT_OF_TIME] and not codes[-1]:
-                codes[-1] = NOT_CHECKED
+                codes[-1] = 1
     return codes
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from .run import DEADLINE_VARIABLE, NOT_CHECKED, OUT_OF_TIME, count_skipped, run_together
+import pytest
+
+from .run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, run_together
 
 REPORT = """<testsuites><testsuite>
 <testcase name="a"/>
@@ -24,7 +26,8 @@ def test_a_run_without_a_report_left_nothing_out(tmp_path: Path) -> None:
     assert not count_skipped(tmp_path / "none.xml")
 
 
-def test_no_test_begins_after_the_deadline_and_the_run_says_so(monkeypatch, capfd) -> None:
+@pytest.mark.thorough
+def test_no_test_begins_after_the_deadline_and_the_run_fails(monkeypatch, capfd) -> None:
     monkeypatch.setenv(DEADLINE_VARIABLE, "1")
-    assert run_together([[f"{__file__}::test_every_reason_is_counted", "-p", "no:cacheprovider"]]) == [NOT_CHECKED]
+    assert run_together([[f"{__file__}::test_every_reason_is_counted", "-p", "no:cacheprovider"]]) == [1]
     assert f"1 left out: {OUT_OF_TIME}" in capfd.readouterr().out
