@@ -1,14 +1,11 @@
-"""Ways to mark only some cases, or only one use of a test, as `thorough`."""
+"""Mark only some cases of a test as `thorough`."""
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Any
 
 import pytest
-
-AsyncTest = Callable[..., Awaitable[None]]
 
 
 def parametrize_first_quick(
@@ -21,13 +18,3 @@ def parametrize_first_quick(
         values = [case] if isinstance(names, str) else case
         marked.append(pytest.param(*values, marks=pytest.mark.longest if case in longest else pytest.mark.thorough))
     return pytest.mark.parametrize(names, [first, *marked], **options)
-
-
-def copy_as_thorough(test: AsyncTest) -> AsyncTest:
-    """Return a `thorough` copy of an imported test. A mark on the test itself would count in its own module too."""
-
-    @functools.wraps(test)
-    async def copy(**fixtures: Any) -> None:
-        await test(**fixtures)
-
-    return pytest.mark.thorough(copy)

@@ -124,6 +124,7 @@ def test_every_citation_leads_somewhere() -> None:
     assert not wrong, "\n".join(["citations that lead nowhere:", *wrong])
 
 
+@pytest.mark.thorough
 def test_citations_are_found_at_all() -> None:
     """A pattern that matches nothing would resolve everything."""
     texts = [_NEXT_LINE.sub(" ", text) for _, text in Repository(ROOT).read_citing_files()]

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import grimp
+import pytest
 
 # Circles that are allowed, each with its reason. An entry without a circle fails too.
 ALLOWED_CIRCLES: tuple[frozenset[str], ...] = ()
@@ -41,6 +42,7 @@ def test_a_circle_is_seen() -> None:
     assert find_circles(imports) == {frozenset({"a", "b", "c"})}
 
 
+@pytest.mark.thorough
 def test_no_module_imports_what_imports_it() -> None:
     graph = grimp.build_graph("console", cache_dir=None, exclude_type_checking_imports=True)
     imports = {m: frozenset(graph.find_modules_directly_imported_by(m)) for m in graph.modules}

@@ -234,6 +234,7 @@ def test_the_guide_names_places_that_exist() -> None:
     assert {VOCABULARY, SYMPTOM_TABLE} <= paths
 
 
+@pytest.mark.thorough
 def test_the_guide_and_the_messages_of_this_file_name_things_that_exist() -> None:
     files = [path for top in ("console", "tests") for path in (ROOT / top).rglob("*.py")]
     code = "\n".join(path.read_text(encoding="utf-8") for path in files)

@@ -20,6 +20,7 @@ def test_the_pictures_are_not_stale() -> None:
     assert not stale, "`make screenshots` takes them anew"
 
 
+@pytest.mark.thorough
 def test_the_animation_is_not_stale() -> None:
     digest = build_digest(record_frames(play_store_kill()))
     assert digest in (OUTPUT_FOLDER / "demo.gif").read_bytes(), "`make screenshots` draws it anew"

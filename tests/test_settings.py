@@ -72,6 +72,7 @@ def test_a_folder_in_its_place(tmp_path: Path) -> None:
         load_settings(tmp_path / "d")
 
 
+@pytest.mark.thorough
 def test_a_session_begins_without_what_only_some_ask_for() -> None:
     """Imports take time at every start, so there is no HTTP client, and there are no reports or experiments."""
     code = "import sys, console.session.live; print('\\n'.join(sys.modules))"

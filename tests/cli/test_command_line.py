@@ -77,6 +77,7 @@ def test_a_failure_is_one_line_and_its_code(arguments: tuple[str, ...], code: in
     assert len(result.stderr.strip().splitlines()) == 1
 
 
+@pytest.mark.thorough
 def test_a_dry_run_on_a_simulated_cluster_uses_the_words_of_the_preview() -> None:
     result = run_console("inject", "kill", "tikv0", "--sim", "--dry-run")
     assert result.returncode == 0, result.stderr
@@ -94,6 +95,7 @@ def test_the_launcher_starts_nothing_of_the_working_directory(tmp_path: Path) ->
     assert result.stdout.startswith("chaos-console, version"), result.stderr
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_the_lab_without_an_engine_is_one_line(command: str) -> None:
     """Docker Compose would print eighty lines."""
@@ -103,7 +105,8 @@ def test_the_lab_without_an_engine_is_one_line(command: str) -> None:
     assert line.startswith("chaos-console: no Docker engine can be used: ")
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     "arguments",
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
@@ -118,6 +121,7 @@ def test_a_database_that_cannot_be_used_is_one_line(tmp_path: Path, arguments: t
     assert "console.db" in line
 
 
+@pytest.mark.thorough
 def test_a_bad_settings_file_is_one_line(tmp_path: Path) -> None:
     path = tmp_path / "bad.toml"
     path.write_text("[observe]\npoll='x'\n")
@@ -147,6 +151,7 @@ def test_what_needs_no_cluster_works_without_one(arguments: tuple[str, ...]) -> 
     assert result.stdout.strip()
 
 
+@pytest.mark.thorough
 def test_help_names_no_limits_where_there_are_none() -> None:
     said = run_console("inject", "--help").stdout
     assert "--for TIME" in said

@@ -40,6 +40,7 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             assert ("console.session.live" in modules) == (words == "status")
 
 
+@pytest.mark.thorough
 def test_the_quick_import_of_aiohttp_leaves_the_consoles_own_trust_whole() -> None:
     code = """
 import ssl

@@ -50,6 +50,7 @@ class OnePd(LocalHttp):
         return {"store": store, "status": {**status, **(self._status if number == 1 else {})}}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("schedule", "status", "code", "said"),
     [

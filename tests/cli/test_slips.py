@@ -78,6 +78,7 @@ def test_a_slip_gets_the_right_line(typed: str, words: str, capsys: pytest.Captu
     assert words in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_a_shell_takes_what_the_command_line_of_the_screen_takes(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--sim", "inject", "stop", "tikv1", "45s", "grace=3", "--dry-run", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["expires_s"] == 45

@@ -18,7 +18,6 @@ from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
-from tests.marks import parametrize_first_quick
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMANDS = [["--version"], ["--help"], ["injections"], ["injections", "--json"], ["catalogue", "list"], ["export"]]
@@ -50,7 +49,8 @@ def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
     return done.returncode, done.stderr
 
 
-@parametrize_first_quick("words", COMMANDS, ids=" ".join)
+@pytest.mark.thorough
+@pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
 def test_nobody_takes_it(words: list[str]) -> None:
     with open_full_disk() as stdout:
         said = "chaos-console: standard output cannot be written: No space left on device\n"

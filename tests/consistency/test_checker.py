@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from collections import Counter
 from pathlib import Path
@@ -17,7 +18,7 @@ from console.model.consistency import Ending, Model, Operation, Verdict
 
 from .histories import END_OF_HISTORY, build_porcupine, format_lines, generate_case, generate_events, has_order
 
-KNOWN_HISTORIES = Path(__file__).parents[3] / "shared" / "histories"
+KNOWN_HISTORIES = os.environ.get("CHAOS_KNOWN_HISTORIES", "")
 DONE, NOT_DONE, UNKNOWN = Ending
 
 
@@ -26,14 +27,16 @@ def read_events(events: Any, folder: Path) -> History:
     return History(folder / "history.jsonl", Model.REGISTER)
 
 
-@pytest.mark.skipif(not KNOWN_HISTORIES.is_dir(), reason="others' histories are not in ../shared/histories")
+@pytest.mark.thorough
+@pytest.mark.skipif(not KNOWN_HISTORIES, reason="CHAOS_KNOWN_HISTORIES names no folder of histories")
 def test_jepsens_histories_of_etcd_get_their_known_verdicts() -> None:
-    known = json.loads((KNOWN_HISTORIES / "verdicts.json").read_text())
-    verdicts = {name: History(KNOWN_HISTORIES / name, Model.REGISTER).judge().verdict for name in known}
+    known = json.loads(Path(KNOWN_HISTORIES, "verdicts.json").read_text())
+    verdicts = {name: History(Path(KNOWN_HISTORIES, name), Model.REGISTER).judge().verdict for name in known}
     assert len(verdicts) == 102
     assert verdicts == {name: Verdict.VALID if is_valid else Verdict.VIOLATED for name, is_valid in known.items()}
 
 
+@pytest.mark.thorough
 def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
     verdicts = Counter[Verdict]()
     for seed in range(1000):

@@ -27,7 +27,6 @@ from console.sim.server import SimServer
 from console.storage import Database
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.timestamp_client import TimestampClient
-from tests.marks import parametrize_first_quick
 
 from .test_recorder import FAULT_S, TARGETS_BY_ACT, keep_advancing
 
@@ -71,18 +70,21 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
     return run
 
 
-@parametrize_first_quick("act", ["kill", *sorted((ACT_BY_NAME.keys() & FAULTS) - {"kill"})])
+@pytest.mark.thorough
+@pytest.mark.parametrize("act", ["kill", *sorted((ACT_BY_NAME.keys() & FAULTS) - {"kill"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     results = check(act).oracles
     assert {result.oracle: result.breaches for result in results} == dict.fromkeys(Oracle, 0), results
 
 
+@pytest.mark.thorough
 def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
     result = check(FaultWord.KILL, "pd-leader").oracles[0]
     assert result.breaches == 0
     assert " and pd" in result.message
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bug", "target", "oracle", "words"),
     [
@@ -102,12 +104,14 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
     assert state.judgement.verdict is Verdict.VALID
 
 
+@pytest.mark.thorough
 def test_a_store_that_stays_away_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
     results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
     assert "regions with a replica that lags behind" in results[Oracle.SETTLED].message
     assert results[Oracle.REPLICAS].breaches is None
 
 
+@pytest.mark.thorough
 def test_a_check_whose_console_has_died_removes_its_keys_without_waiting_for_the_oracles(check: Check) -> None:
     assert check("nothing", concludes=False).oracles == ()
 

@@ -32,7 +32,6 @@ from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World
 from console.storage import Database
 from console.tikv import raw_client
-from tests.marks import parametrize_first_quick
 
 FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
@@ -79,24 +78,28 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
     return lambda act, is_stale=False, **spec: run_in_virtual_time(play(act, is_stale, ClusterSpec(**spec)))
 
 
-@parametrize_first_quick("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
+@pytest.mark.thorough
+@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     judgement = check(act)[0].judgement
     assert (judgement.verdict, judgement.reason) == (Verdict.VALID, "")
     assert judgement.checked > MIN_TESTED_OPERATIONS
 
 
+@pytest.mark.thorough
 def test_disks_that_lie_together_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(TARGETS_BY_ACT, FaultWord.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
     assert check(FaultWord.LYING_DISK)[0].judgement.verdict is Verdict.VIOLATED
 
 
+@pytest.mark.thorough
 def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS)
     assert state.judgement.unknown > 0
     assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
 
 
+@pytest.mark.thorough
 def test_each_of_five_stores_leads_a_range(check: Check) -> None:
     state, world = check("nothing", stores=5, regions=20)
     ours = [r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")]
@@ -104,6 +107,7 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
     assert (state.judgement.verdict, state.judgement.unknown) == (Verdict.VALID, 0)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("bug", "act", "said"),
     [
@@ -144,6 +148,7 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
     run_in_virtual_time(play())
 
 
+@pytest.mark.thorough
 def test_stale_reads_are_caught(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS, is_stale=True)
     assert state.judgement.verdict is Verdict.VIOLATED
@@ -151,6 +156,7 @@ def test_stale_reads_are_caught(check: Check) -> None:
     assert state.violated_at == max(operation.ended for operation in state.judgement.evidence)
 
 
+@pytest.mark.thorough
 def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
     """The load is so small that the check's requests are a large part of each store's."""
 
@@ -214,6 +220,7 @@ async def wait_for_leaders(session: Session, count: int) -> None:
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("may_lead", [True, False])
 def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
     monkeypatch: pytest.MonkeyPatch, may_lead: bool

@@ -137,6 +137,7 @@ def test_a_sound_database_passes_with_three_histories_and_is_dropped(server: Sql
     assert [state.judgement.verdict, *verdicts] == [Verdict.VALID] * 4
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("statement", "planted", "reason"),
     [

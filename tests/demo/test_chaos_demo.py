@@ -31,6 +31,7 @@ async def add_foreign_fault(demo: GuidedDemo) -> int:
     return ExitCode.NOT_RUN
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "play", [lambda: asyncio.run(ChaosDemo().run()), lambda: run(["demo", "--auto"])], ids=["program", "command"]
 )

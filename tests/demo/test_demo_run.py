@@ -39,6 +39,7 @@ async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
     assert run.ended_wall - run.began_wall > 30, "the cluster's time"
 
 
+@pytest.mark.thorough
 async def test_a_program_plays_a_whole_demo() -> None:
     """The outage that the audience saw stands in the run, with advice."""
     lines: list[str] = []

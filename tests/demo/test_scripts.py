@@ -10,7 +10,6 @@ from console.demo.script import ChapterAct, ScriptError, load_scripts, read_scri
 from console.demo.tape.virtual_session import play_demo
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from tests.faults.fixtures import KINDS
-from tests.marks import parametrize_first_quick
 
 # A line that each demo must print, beside ending without a deviation.
 EXPECTED_LINES = {
@@ -27,7 +26,8 @@ EXPECTED_LINES = {
 }
 
 
-@parametrize_first_quick("name", EXPECTED_LINES)
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", EXPECTED_LINES)
 def test_it_is_played_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     played = play_demo(load_scripts()[name], seed=2)

@@ -31,6 +31,7 @@ def test_an_hour_of_noise_is_never_unusual(seed: int) -> None:
     assert not any(judge_values(FALL, draw_noise(seed, 3600, 3000, spread=0.25))[1])
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 1000), st.floats(1, 1e6))
 def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> None:
     series, unusual = judge_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))

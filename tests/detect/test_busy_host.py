@@ -40,6 +40,7 @@ def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterato
     yield from stream.run(start + 0.5, end)
 
 
+@pytest.mark.thorough
 def test_a_death_of_long_ago_makes_no_incident_of_a_short_freeze(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -65,6 +66,7 @@ def test_a_silence_of_a_moment_that_nobody_else_felt_is_a_flicker(well: tuple[De
     assert judge_level(detection.cluster, found) is Level.GREEN
 
 
+@pytest.mark.thorough
 def test_an_engine_that_went_away_is_no_cluster_that_went_away(well: tuple[Detection, Stream]) -> None:
     """The engine's port proxies stop with it: every published port refuses, and every process answers directly."""
     detection, stream = well
@@ -115,6 +117,7 @@ def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, S
     assert judge_level(detection.cluster, found) in (Level.ORANGE, Level.RED)
 
 
+@pytest.mark.thorough
 def test_where_everybody_is_late_nobody_is_blamed(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     late = {**OK_ANSWER, "rtt_ms": 80.0}
@@ -147,6 +150,7 @@ def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]
             yield Observation(obs.t, "console", "tick", {"lag_ms": 900.0})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
@@ -159,6 +163,7 @@ def test_the_same_delay_of_every_answer_is_latency_on_a_busy_host_too(seed: int)
     assert Symptom.DELAYED in {f.symptom for f in found.findings}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last_fast_answer(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
@@ -169,6 +174,7 @@ def test_a_latency_that_begins_while_the_console_is_delayed_is_dated_by_the_last
     assert found.began == pytest.approx(60, abs=1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_late_answers_over_a_short_path_are_no_incident_on_a_busy_host(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
@@ -180,6 +186,7 @@ def test_late_answers_over_a_short_path_are_no_incident_on_a_busy_host(seed: int
     assert not any(i.sure for i in detection.incidents)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_latency_ends_with_its_fault_although_the_host_got_busier_meanwhile(seed: int) -> None:
     detection, stream, chance = Detection(), Stream(), Random(seed)
@@ -191,6 +198,7 @@ def test_latency_ends_with_its_fault_although_the_host_got_busier_meanwhile(seed
     assert after[0].ended < 95
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("pressure", "mean_us", "sure"), [(5, 4000, True), (90, 4000, False), (90, 200_000, True)])
 def test_clients_have_to_be_far_slower_on_a_busy_host(
     well: tuple[Detection, Stream], pressure: float, mean_us: int, sure: bool
@@ -201,6 +209,7 @@ def test_clients_have_to_be_far_slower_on_a_busy_host(
     assert [i.sure for i in feed_all(detection, stream.run(40, 70))] == [True] * sure
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("pressure", "shares", "sure"),
     [(5, (0.45,), True), (90, (0.45,), False), (90, (0.1,), True), (90, (0.45, 0.1), True)],

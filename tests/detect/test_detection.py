@@ -37,6 +37,7 @@ def get_only(incidents: tuple[Incident, ...]) -> Incident:
     return incidents[0]
 
 
+@pytest.mark.thorough
 def test_steady_state_raises_nothing(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     assert feed_all(detection, stream.run(30, 200)) == ()
@@ -107,6 +108,7 @@ def test_stores_are_not_blamed_for_a_new_pd_leader(well: tuple[Detection, Stream
     assert not [f for i in incidents for f in i.findings if f.symptom in ("disconnected", "heartbeat-late")]
 
 
+@pytest.mark.thorough
 def test_a_lost_pd_leader_is_one_incident_and_no_store_is_down(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.states["pd0"] = "exited"
@@ -181,6 +183,7 @@ def test_two_that_fall_apart_in_time_are_two(well: tuple[Detection, Stream]) -> 
     assert [i.components for i in incidents] == [("tikv0",), ("tikv2",)]
 
 
+@pytest.mark.thorough
 def test_an_incident_ends_when_its_place_is_well_again(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -226,6 +229,7 @@ def test_the_data_plane_knows_no_command_and_no_flag() -> None:
     assert seen.data == [{"name": "lab-tikv0-1", "state": "running"}]
 
 
+@pytest.mark.thorough
 def test_a_slow_score_that_only_falls_is_that_of_an_earlier_slowness(well: tuple[Detection, Stream]) -> None:
     """The slow score doubles every 3 s of a slow disk and takes minutes to fall (docs/facts/tikv.md 2.5)."""
     detection, stream = well
@@ -267,6 +271,7 @@ def test_what_cannot_be_folded_is_said_and_the_next_is_folded(monkeypatch: pytes
     assert detection.cluster.get_port_probe("tikv0").at == 2
 
 
+@pytest.mark.thorough
 def test_a_pause_of_years_takes_no_years() -> None:
     detection = Detection(sparse=True)
     feed_all(detection, Stream().run(0, 30))
@@ -274,6 +279,7 @@ def test_a_pause_of_years_takes_no_years() -> None:
     assert detection.cluster.t == 9e7
 
 
+@pytest.mark.thorough
 def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_first(
     well: tuple[Detection, Stream],
 ) -> None:
@@ -288,6 +294,7 @@ def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_firs
     assert "tikv0's leaders moved to tikv1" in texts, texts
 
 
+@pytest.mark.thorough
 def test_a_record_of_a_console_at_rest_holds_no_late_heartbeats() -> None:
     """The console asked PD for its stores every eight seconds and recorded so; a silent store is still late there."""
     detection, stream = Detection(sparse=True), Stream()

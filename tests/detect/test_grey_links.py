@@ -49,6 +49,7 @@ def well() -> tuple[Detection, Stream]:
     return detection, stream
 
 
+@pytest.mark.thorough
 def test_packets_sent_again_to_one_process_are_a_lossy_link(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     lossy = feed_all(
@@ -69,6 +70,7 @@ def test_a_longer_path_is_told_from_a_slow_process(well: tuple[Detection, Stream
     assert Symptom.FAR in list_symptoms(far, "tikv2")
 
 
+@pytest.mark.thorough
 def test_a_slow_process_has_no_longer_path(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     slow = feed_all(
@@ -77,6 +79,7 @@ def test_a_slow_process_has_no_longer_path(well: tuple[Detection, Stream]) -> No
     assert Symptom.FAR not in list_symptoms(slow, "tikv2")
 
 
+@pytest.mark.thorough
 def test_some_answers_and_some_none_are_loss_and_no_silence(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     turns = cycle((False, True, False, False, True))
@@ -121,6 +124,7 @@ def test_a_container_held_back_by_its_quota(well: tuple[Detection, Stream]) -> N
     assert Symptom.THROTTLED in list_symptoms(found, "tikv1")
 
 
+@pytest.mark.thorough
 def test_one_burst_of_throttling_is_nobodys_trouble(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     assert feed_all(detection, throttle_store(stream, 30, 50, lambda t: 0.5 if t == 36 else 0.0)) == ()

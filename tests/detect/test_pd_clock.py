@@ -11,6 +11,7 @@ from .builders import Stream
 JUMP_AT = 42.0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ahead", [37.0, 600.0, -37.0, -600.0])
 def test_a_jump_is_no_incident(ahead: float) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
@@ -20,6 +21,7 @@ def test_a_jump_is_no_incident(ahead: float) -> None:
     assert not pipeline.judged
 
 
+@pytest.mark.thorough
 def test_a_store_that_is_lost_during_the_jump_is_found() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     stream.clock_jump = (JUMP_AT, 600.0)

@@ -6,7 +6,6 @@ import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.vocabulary import FaultWord
-from tests.marks import parametrize_first_quick
 
 from .builders import REFUSED_ANSWER, Stream
 
@@ -21,7 +20,8 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, each_s:
     return start + len(leaders) * each_s
 
 
-@parametrize_first_quick(("each_s", "changes"), [(4, 5), (30, 6), (60, 6)])
+@pytest.mark.thorough
+@pytest.mark.parametrize(("each_s", "changes"), [(4, 5), (30, 6), (60, 6)])
 def test_it_is_one_incident_that_says_who_led(each_s: int, changes: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "0120102", each_s)
@@ -36,12 +36,14 @@ def test_it_is_one_incident_that_says_who_led(each_s: int, changes: int) -> None
     assert len(pipeline.judged) == opened
 
 
+@pytest.mark.thorough
 def test_three_changes_are_no_instability() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     run_terms(stream, pipeline, "01200000", 30)
     assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.judged}
 
 
+@pytest.mark.thorough
 def test_a_change_after_a_failure_has_that_cause() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     start = 20
@@ -56,6 +58,7 @@ def test_a_change_after_a_failure_has_that_cause() -> None:
     assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.judged}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("away_s", "transfers"), [(40, 1), (200, 2)])
 def test_the_way_back_belongs_to_a_transfer(away_s: int, transfers: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()

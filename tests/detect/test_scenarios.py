@@ -66,6 +66,7 @@ def get_diagnosis(watch: DiagnosisPipeline) -> tuple[str, str]:
     return d.fault, d.component
 
 
+@pytest.mark.thorough
 def test_every_answer_later_by_the_same_is_latency() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
@@ -76,6 +77,7 @@ def test_every_answer_later_by_the_same_is_latency() -> None:
     assert get_only(watch).incident.began == pytest.approx(60, abs=1.0)
 
 
+@pytest.mark.thorough
 def test_slow_appends_are_the_disk_and_slow_commits_alone_are_not() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
@@ -85,6 +87,7 @@ def test_slow_appends_are_the_disk_and_slow_commits_alone_are_not() -> None:
     assert get_diagnosis(watch) == ("disk-slow", "tikv2")
 
 
+@pytest.mark.thorough
 def test_a_full_disk_says_so_itself() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
@@ -96,6 +99,7 @@ def test_a_full_disk_says_so_itself() -> None:
     assert get_only(watch).incident.began == pytest.approx(59.5, abs=1.5)
 
 
+@pytest.mark.thorough
 def test_one_store_that_cannot_reach_pd_is_cut_off_from_pd() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 40))
@@ -116,6 +120,7 @@ def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[
     return [*out, build_event(t + 3, "start", name), *stream.run(t + 3.25, t + 25)]
 
 
+@pytest.mark.thorough
 def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
@@ -126,6 +131,7 @@ def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
     assert watch.judged[-1].incident.restarted_before == ("tikv0", "tikv1")
 
 
+@pytest.mark.thorough
 def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
@@ -140,6 +146,7 @@ def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() 
     ]
 
 
+@pytest.mark.thorough
 def test_crashes_one_after_the_other_are_no_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
@@ -179,6 +186,7 @@ def test_limits_at_zero_are_scheduling_stopped_and_their_return_ends_it() -> Non
     assert get_only(watch).incident.ended == pytest.approx(30.0, abs=0.5)
 
 
+@pytest.mark.thorough
 def test_a_port_that_comes_and_goes_is_flapping() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))

@@ -53,18 +53,22 @@ def list_symptoms(detection: Detection) -> set[Symptom]:
     return {f.symptom for incident in detection.incidents for f in incident.findings}
 
 
+@pytest.mark.thorough
 def test_silence_at_every_scrape_is_no_incident_on_a_busy_host() -> None:
     assert not list_symptoms(observe_minute(lambda t: t % 5 < 2))
 
 
+@pytest.mark.thorough
 def test_the_same_silence_is_one_on_an_idle_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 5 < 2, pressure=5.0))
 
 
+@pytest.mark.thorough
 def test_a_silence_that_lasts_is_one_on_a_busy_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("is_heard", "cpu_share", "is_lost"),
     [(True, None, False), (False, 0.3, False), (False, 0.0, True), (False, None, True)],
@@ -78,17 +82,20 @@ def test_a_store_that_works_may_take_long_for_its_metrics(
     assert judge_store(detection.cluster, "tikv1").failing is is_lost
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("usual_ms", [1.0, 300.0])
 def test_a_flapping_link_is_seen_however_slow_the_usual_answers_are(usual_ms: float) -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, usual_ms=usual_ms))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
 def test_the_health_of_the_store_agrees_with_the_incidents(since: int, is_lost: bool) -> None:
     detection = observe_minute(lambda t: t >= since)
     assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
 
 
+@pytest.mark.thorough
 def test_a_latency_ends_with_the_first_fast_answers_although_a_busy_host_makes_others_late() -> None:
     detection, stream = Detection(), Stream()
     for step in range(4 * 130):

@@ -9,6 +9,8 @@ from console.model.observation import Observation
 
 from .builders import REFUSED_ANSWER, Stream, build_event
 
+pytestmark = pytest.mark.thorough
+
 ASKED, EXITED = 40.0, 65.0
 
 

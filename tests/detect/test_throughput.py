@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.detect import Detection
 from console.model.vocabulary import Symptom
 
@@ -34,6 +36,7 @@ def test_it_is_over_when_the_client_works_as_before() -> None:
     assert detection.incidents[0].ended is not None
 
 
+@pytest.mark.thorough
 def test_a_client_that_asks_for_less_ends_the_incident() -> None:
     """After an outage a client with a target catches up, and that rate must not count as usual for ten minutes."""
     detection, stream = Detection(), Stream()
@@ -46,6 +49,7 @@ def test_a_client_that_asks_for_less_ends_the_incident() -> None:
     assert incident.ended is not None
 
 
+@pytest.mark.thorough
 def test_a_client_that_has_caught_up_with_its_target_is_no_incident() -> None:
     detection, stream = Detection(), Stream()
     stream.count = 20 * USUAL_OPS  # in the 100 s before the session, so that it is 80 s behind

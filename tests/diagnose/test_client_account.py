@@ -69,6 +69,7 @@ def check_stall(act: str, seed: int) -> None:
     assert not any(claim in narrative for claim in CLAIMS)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("act", ["kill", "isolate-peers", "stop"])
 def test_the_stall_that_is_said_is_the_true_one(act: str) -> None:
     check_stall(act, seed=0)
@@ -149,6 +150,7 @@ def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
 
 
+@pytest.mark.thorough
 def test_a_client_that_has_ended_is_not_said_to_stall() -> None:
     run = UnheardClient(seed=0)
     run.world.advance(run.world.now + 20)
@@ -159,6 +161,7 @@ def test_a_client_that_has_ended_is_not_said_to_stall() -> None:
     assert build_account(run.pipeline.cluster, began, None).stalled_s == 0
 
 
+@pytest.mark.thorough
 def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
     run = UnheardClient(seed=1)
 

@@ -51,6 +51,7 @@ def test_who_is_asked(settings: dict[str, Any], environ: dict[str, str], asked: 
     assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == asked
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", ["", "/v1/"])
 async def test_the_narrative_streams_within_the_schema(server: Server, path: str) -> None:
     endpoint, url = server
@@ -85,6 +86,7 @@ async def test_a_redirect_is_not_followed(server: Server) -> None:
     assert not server[0].requests
 
 
+@pytest.mark.thorough
 async def test_reading_is_limited_only_by_the_whole_deadline(server: Server) -> None:
     server[0].behaviour.read_s = 3
     assert isinstance((await collect_chunks(create_client(server[1], silence=2)))[-1], DiagnosisAnswer)
@@ -112,6 +114,7 @@ async def test_each_failure_has_its_own_line(server: Server, scenario: str, said
     assert said in line
 
 
+@pytest.mark.thorough
 async def test_its_messages_api_ignores_the_schema(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     _, line = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))

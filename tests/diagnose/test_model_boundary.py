@@ -58,6 +58,7 @@ def test_all_from_outside_is_within_the_fence_and_the_budget(name: str) -> None:
     assert "tikv1" in within, "a long name takes nobody else's place"
 
 
+@pytest.mark.thorough
 def test_the_fence_is_drawn_anew() -> None:
     a, b = build_kill_bundle(), build_kill_bundle()
     assert a == b
@@ -172,6 +173,7 @@ def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]
     assert json.dumps([block.build_request_block() for block in message.blocks.values()])
 
 
+@pytest.mark.thorough
 @given(st.text(), st.data())
 def test_the_narrative_is_told_as_it_is_written(text: str, data: st.DataObject) -> None:
     whole = json.dumps({"narrative": text, "fault": "kill"}, ensure_ascii=data.draw(st.booleans()))

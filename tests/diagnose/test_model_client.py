@@ -20,7 +20,6 @@ from console.model.diagnosis import Advice, DiagnosisStatus
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
 from tests.detect.builders import REFUSED_ANSWER, Stream, build_event
-from tests.marks import parametrize_first_quick
 from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 API_KEY = "sk-ant-api03-canary-0123456789"
@@ -83,6 +82,7 @@ async def collect_failure(diagnostician: ModelClient) -> tuple[str, str]:
     return "".join(kept), str(failed.value)
 
 
+@pytest.mark.thorough
 async def test_the_narrative_streams_and_the_answer_is_validated(endpoint: ScriptedEndpoint) -> None:
     chunks = await collect_chunks(create_diagnostician(endpoint))
     texts = [c.text for c in chunks if isinstance(c, NarrativeText)]
@@ -92,6 +92,7 @@ async def test_the_narrative_streams_and_the_answer_is_validated(endpoint: Scrip
     assert any(isinstance(c, TokenUsage) and c.tokens_in > 0 for c in chunks)
 
 
+@pytest.mark.thorough
 async def test_exactly_one_request_with_no_history(endpoint: ScriptedEndpoint) -> None:
     await collect_chunks(create_diagnostician(endpoint))
     await collect_chunks(create_diagnostician(endpoint))
@@ -108,7 +109,8 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
     assert any(isinstance(c, DiagnosisAnswer) for c in chunks)
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("scenario", "said", "keeps"),
     [
         ("error", "overloaded_error, in the middle", True),
@@ -153,6 +155,7 @@ async def test_nobody_there(monkeypatch: pytest.MonkeyPatch, url: str, is_local:
     assert f"cannot be reached at {url}" in line
 
 
+@pytest.mark.thorough
 async def test_cancelling_hangs_up_and_keeps_the_text(endpoint: ScriptedEndpoint) -> None:
     endpoint.behaviour.pace_s = 0.05
     diagnoser = Diagnoser(lambda: 1.0, lambda: None)
@@ -196,6 +199,7 @@ async def test_what_is_sent_holds_nothing_of_the_injector_and_no_secret(endpoint
     assert "tikv1" in user
 
 
+@pytest.mark.thorough
 def test_the_bundle_is_deterministic_and_within_its_budget() -> None:
     assert build_kill_bundle().text == build_kill_bundle().text
     assert build_kill_bundle(log=tuple("x" * 5000 for _ in range(50))).tokens <= TOKEN_BUDGET + 50

@@ -21,7 +21,6 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
-from tests.marks import parametrize_first_quick
 
 SNAPSHOT = Path(__file__).with_name("narratives.txt")
 MAX_FIRST_WORDS = 16
@@ -93,7 +92,8 @@ def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) 
     assert text == SNAPSHOT.read_text()
 
 
-@parametrize_first_quick(("act", "target"), CASES)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("act", "target"), CASES)
 def test_a_narrative_can_be_read_aloud(act: str, target: str) -> None:
     during, after = tell_fault(act, target)
     assert (after.fault, after.is_over) == (during.fault, True)

@@ -69,11 +69,13 @@ def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
     assert answer["throughput"]["median_ops"] > 5000
 
 
+@pytest.mark.thorough
 def test_starvation_is_told_by_its_throttling() -> None:
     (incident,) = judge_flight("cpu_quota_leader")["incidents"]
     assert (incident["fault"], incident["component"]) == ("cpu", "tikv1")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "fault", "component"),
     [
@@ -89,15 +91,17 @@ def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str
     assert incident["began_s"] == pytest.approx(answer["truth"]["began_s"], abs=2.5)
 
 
-@parametrize_first_quick("name", FLIGHTS)
-@parametrize_first_quick("vantage", ALL_VANTAGES)
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", FLIGHTS)
+@pytest.mark.parametrize("vantage", ALL_VANTAGES)
 def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
     answer = judge_flight(name, without=(vantage,))
     assert all(vantage not in i["detected_s"] for i in answer["incidents"])
     assert len(answer["incidents"]) <= 1
 
 
-@parametrize_first_quick("name", ["kill_store_leader", "pause_store_leader"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
 def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
     told = FLIGHTS[name]
     for vantage in told.within:
@@ -105,6 +109,7 @@ def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
         assert incident["component"] == told.component
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["pause_store_leader", "partition_store_leader"])
 def test_what_the_client_alone_cannot_tell_apart_is_not_told_as_certain(name: str) -> None:
     (incident,) = judge_flight(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
@@ -128,6 +133,7 @@ def test_the_truth_is_told_only_when_asked() -> None:
     assert (told["fault"], told["target"]) == ("kill", "tikv2")
 
 
+@pytest.mark.thorough
 def test_where_nothing_fits_the_narrative_says_what_was_seen() -> None:
     incident = judge_flight("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5

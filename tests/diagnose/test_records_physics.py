@@ -185,6 +185,7 @@ def test_a_record_that_held_nothing_of_anybody_was_not_being_written() -> None:
     assert recorder.watch.judged == ()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("stores", "client", "others"), [(1.6, 0.7, True), (0.05, 0.01, False)])
 def test_stores_that_are_sent_more_than_the_client_sends_have_other_clients(
     stores: float, client: float, others: bool

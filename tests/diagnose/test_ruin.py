@@ -13,6 +13,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE])
 def test_the_ruined_store_is_named(kind: FaultWord) -> None:
     world = World(ClusterSpec(seed=1, stores=3, regions=12))

@@ -27,6 +27,7 @@ def score_clues(signature: Signature, present: set[str], elapsed: float = 60.0, 
     return score_signature(signature, evidence).score
 
 
+@pytest.mark.thorough
 @given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
 def test_supporting_evidence_never_lowers_a_score(signature: Signature, present: set[str]) -> None:
     for clue, weight in signature.weights.items():
@@ -62,6 +63,7 @@ def freeze_store(name: str, other: str) -> DiagnosisPipeline:
     return watch
 
 
+@pytest.mark.thorough
 def test_names_do_not_matter() -> None:
     (a,), (b,) = freeze_store("tikv0", "tikv1").judged, freeze_store("tikv1", "tikv0").judged
     assert (a.diagnosis.fault, b.diagnosis.fault) == ("pause", "pause")
@@ -75,6 +77,7 @@ def start_pipeline(blind: bool = False) -> DiagnosisPipeline:
     return watch
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("code", "fault"), [("137", "kill"), ("0", "stop"), ("143", "stop")])
 def test_the_exit_code_tells_a_kill_from_a_stop(code: str, fault: str) -> None:
     watch, stream = start_pipeline(), Stream()
@@ -104,6 +107,7 @@ def test_gone_and_back_is_a_restart() -> None:
     assert judged.incident.ended is not None
 
 
+@pytest.mark.thorough
 def test_alive_and_refused_is_a_cut_cable_even_without_the_flag() -> None:
     watch, stream = start_pipeline(blind=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -153,6 +157,7 @@ def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> No
     assert judged.diagnosis.commands[0].startswith("docker logs")
 
 
+@pytest.mark.thorough
 def test_what_clients_still_feel_belongs_to_what_has_happened_since() -> None:
     """A store is cut off, returns, and dies before any operation succeeds: clients never count as healthy."""
     watch, stream = DiagnosisPipeline(), Stream()

@@ -16,6 +16,7 @@ from console.platforms.docker.engine.compose import ComposeError, find_compose_c
 from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
 from tests.faults.bed import DOCKER
 from tests.faults.fixtures import hand, hands, lab, sessions, shell  # noqa: F401 - fixtures of every test here
+from tests.faults.shell import ENGINE_DEADLINE_S
 from tests.faults.test_every_kind import CASES
 
 from . import images
@@ -23,7 +24,6 @@ from .realbed import TEST_LABEL, RealBed
 from .shipped import Shipped
 
 ALL_CASES = os.environ.get("CHAOS_CRASH") == "all"  # test every kind on every target, and every crash
-ENGINE_DEADLINE_S = 30
 ENGINE_URL = find_endpoint().url  # read before a fixture hides the developer's settings
 
 

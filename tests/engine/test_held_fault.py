@@ -5,11 +5,9 @@ from __future__ import annotations
 import pytest
 
 from console.model.fault import Outcome
-from tests.faults import test_held_fault as shared
 from tests.faults.bed import Bed
 from tests.faults.fixtures import Hand
 from tests.faults.test_held_fault import *  # noqa: F403 - the same tests on this folder's bed
-from tests.marks import copy_as_thorough
 
 pytestmark = pytest.mark.engine
 WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 conv=fsync; sync; done"
@@ -30,9 +28,3 @@ async def test_a_disk_that_is_held_back_does_not_delay_its_own_revert(bed: Bed, 
     assert result.outcome is Outcome.COMPLETE, result.detail
     assert await bed.list_helpers() == []
     await bed.run_docker("restart", "-t", "1", bed.name("tikv1"))  # ends the writer
-
-
-# On a real engine these take too long for the quick tests.
-test_somebody_killed_the_helper = copy_as_thorough(shared.test_somebody_killed_the_helper)
-test_the_helper_ended_the_fault_itself = copy_as_thorough(shared.test_the_helper_ended_the_fault_itself)
-test_the_revert_needs_no_new_container = copy_as_thorough(shared.test_the_revert_needs_no_new_container)

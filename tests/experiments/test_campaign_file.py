@@ -125,6 +125,7 @@ ANY_VALUES = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=80)
 @given(st.sampled_from(["title", "description", "experiments", "matrix", "budget", "stop_on"]), ANY_VALUES)
 def test_nothing_in_a_field_breaks_the_check(field: str, value: Any) -> None:
@@ -138,6 +139,7 @@ def test_nothing_in_a_field_breaks_the_check(field: str, value: Any) -> None:
 # -- matrix -----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.thorough
 @FEWER_EXAMPLES
 @given(
     st.dictionaries(st.sampled_from("abcd"), st.lists(st.integers(), min_size=1, max_size=4, unique=True), max_size=4)
@@ -237,6 +239,7 @@ def test_what_an_error_budget_is() -> None:
     assert budget.calculate_seconds_outside(samples, SLO_LIMITS) == pytest.approx((4 + 5, 1 + 8))
 
 
+@pytest.mark.thorough
 @FEWER_EXAMPLES
 @given(
     st.lists(st.tuples(st.floats(0, 20), st.none() | st.floats(0, 2000), st.none() | st.floats(0, 500)), max_size=30)

@@ -80,6 +80,7 @@ def test_references_and_rollbacks_are_read() -> None:
     assert any("ref 'nobody': no activity has this name" in str(p) for p in found)
 
 
+@pytest.mark.thorough
 async def test_every_probe_is_held_against_its_own_tolerance() -> None:
     """Foreign probes use their providers, the console's own use the last sample; the first failure ends the check."""
     state = await evaluate_hypothesis(FOREIGN_EXPERIMENT, STEADY_SAMPLE)
@@ -99,6 +100,7 @@ async def test_every_probe_is_held_against_its_own_tolerance() -> None:
     assert await evaluate_hypothesis({"title": "x"}, STEADY_SAMPLE) is None
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("provider", "said"),
     [
@@ -114,6 +116,7 @@ async def test_an_action_that_fails_says_why(provider: dict[str, Any], said: str
         await perform_activity(FOREIGN_EXPERIMENT, {"type": "action", "name": "a", "provider": provider})
 
 
+@pytest.mark.thorough
 async def test_a_secret_that_is_not_there_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("EXCHANGE_TOKEN")
     with pytest.raises(RuntimeError, match="EXCHANGE_TOKEN") as failed:
@@ -176,6 +179,7 @@ def build_python_probe(module: str, func: str, **arguments: Any) -> dict[str, An
     return {"type": "probe", "name": func, "provider": provider}
 
 
+@pytest.mark.thorough
 async def test_one_process_serves_a_run_and_remembers() -> None:
     """A module's state is there for the next activity; after one that hangs, a new process serves the next."""
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
@@ -190,6 +194,7 @@ async def test_one_process_serves_a_run_and_remembers() -> None:
         await toolkit.close()
 
 
+@pytest.mark.thorough
 async def test_an_activity_that_ends_the_process_has_failed_and_no_more() -> None:
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
     try:
@@ -200,6 +205,7 @@ async def test_an_activity_that_ends_the_process_has_failed_and_no_more() -> Non
         await toolkit.close()
 
 
+@pytest.mark.thorough
 async def test_an_activity_finds_nothing_on_standard_input() -> None:
     """Standard input is the console's own channel to the process, which an activity must not read."""
     cat = {"type": "probe", "name": "read", "provider": {"type": "process", "path": "cat", "arguments": []}}
@@ -211,6 +217,7 @@ async def test_an_activity_finds_nothing_on_standard_input() -> None:
         await toolkit.close()
 
 
+@pytest.mark.thorough
 async def test_a_providers_timeout_is_a_number_before_anything_is_done() -> None:
     step = {
         **FOREIGN_EXPERIMENT["method"][0],

@@ -178,6 +178,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     return run
 
 
+@pytest.mark.thorough
 def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experiment(explore: Any, tmp_path: Path) -> None:
     worlds = [CheckedWorld(), CheckedWorld(judgement=VIOLATED)]
     answer = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
@@ -190,6 +191,7 @@ def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experimen
     assert (again["exit_code"], again["saved"], again["rounds"][1]["experiment"]) == (6, None, second)
 
 
+@pytest.mark.thorough
 def test_a_round_that_fails_is_cut_down_to_the_faults_that_fail_in_the_same_way(explore: Any) -> None:
     def choose_world(experiment: Any) -> CheckedWorld:
         kinds = {step.kind for step in experiment.method}
@@ -206,6 +208,7 @@ def test_a_round_that_fails_is_cut_down_to_the_faults_that_fail_in_the_same_way(
     assert len(answer["rounds"][-1]["experiment"]["method"]) > len(saved.method)
 
 
+@pytest.mark.thorough
 def test_an_exploration_keeps_to_the_guard_and_to_the_budget_of_a_campaign(explore: Any, tmp_path: Path) -> None:
     assert explore([], "--read-only")["exit_code"] == 3
     (tmp_path / "c.yaml").write_text(

@@ -25,9 +25,10 @@ from console.experiments.protocol import Execution
 from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
-from tests.marks import parametrize_first_quick
 
 from .test_protocol import FakeWorld
+
+pytestmark = pytest.mark.thorough
 
 CORPUS_FOLDER = Path(__file__).parent / "corpus"
 ROOT = Path(__file__).parents[2]
@@ -152,7 +153,7 @@ def remove_repeats(diary: list[str]) -> list[str]:
     return [line for n, line in enumerate(diary) if line not in diary[:n]]
 
 
-@parametrize_first_quick("path", VALID_FILES, ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", VALID_FILES, ids=lambda p: p.stem)
 async def test_it_runs_as_it_does_with_chaos(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
     assert ours == theirs
@@ -160,7 +161,7 @@ async def test_it_runs_as_it_does_with_chaos(path: Path, tmp_path: Path, monkeyp
     assert (run.status is Status.REJECTED) == deviated, run.why
 
 
-@parametrize_first_quick("dry", ["actions", "probes", "activities", "pause"])
+@pytest.mark.parametrize("dry", ["actions", "probes", "activities", "pause"])
 async def test_dry_runs_leave_out_what_they_do_with_chaos(
     dry: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -170,7 +171,6 @@ async def test_dry_runs_leave_out_what_they_do_with_chaos(
     assert (dry in ("actions", "activities")) == (f"a dry run ({dry})" in run.why)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("strategy", ["continuously", "during-method-only"])
 async def test_failing_fast_ends_the_method_and_deviates_from_nothing(
     strategy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -210,7 +210,6 @@ def build_slow_action(word: str) -> dict[str, Any]:
     return {"type": "action", "name": word, "provider": {"type": "process", "path": "sh", "arguments": ["-c", script]}}
 
 
-@pytest.mark.thorough
 async def test_a_look_in_between_that_fails_is_told_and_ends_nothing_by_itself(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -226,7 +225,7 @@ async def test_a_look_in_between_that_fails_is_told_and_ends_nothing_by_itself(
     assert build_journal(run)["steady_states"]["during"]
 
 
-@parametrize_first_quick("path", INVALID_FILES, ids=lambda p: p.stem)
+@pytest.mark.parametrize("path", INVALID_FILES, ids=lambda p: p.stem)
 async def test_what_chaos_does_not_take_is_not_taken(path: Path, tmp_path: Path) -> None:
     """The problem is reported with file, line and field."""
     file = add_our_block(path, tmp_path)
@@ -268,7 +267,6 @@ def replace_value(data: Any, path: tuple[Any, ...], value: Any) -> dict[str, Any
     return whole
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("path", [library.find_experiment("domain-n-1"), CORPUS_FOLDER / "valid" / "controls.yaml",
                                   CORPUS_FOLDER / "valid" / "substitution.yaml"], ids=lambda p: p.stem)  # fmt: skip
 def test_a_file_may_hold_anything_anywhere(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,10 +21,11 @@ from console.sim.physics.world import World
 from console.sim.server import SimServer
 from console.storage import tickets
 from tests.faults.journal_file import kill_watchdog
-from tests.marks import parametrize_first_quick
 from tests.tikv.test_last_words import SNAPSHOT_WORDS
 
 from .served import ConsoleRunner, build_short_experiment, open_runner, wait_until
+
+pytestmark = pytest.mark.thorough
 
 PATIENCE_S = 60
 PLATFORMS = ["docker", "kubernetes"]
@@ -62,7 +63,7 @@ def list_named(judged: object, component: str) -> list[str]:
     return [j.diagnosis.fault for j in judged if j.diagnosis.component == component and j.incident.facts]
 
 
-@parametrize_first_quick("server", PLATFORMS, indirect=True)
+@pytest.mark.parametrize("server", PLATFORMS, indirect=True)
 async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic_under_supervisor(world, "tikv1"))
     assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
@@ -116,7 +117,6 @@ def buggy(tmp_path: Path) -> Iterator[tuple[SimServer, ConsoleRunner]]:
             yield started, runner
 
 
-@pytest.mark.thorough
 def test_a_crash_after_the_revert_rejects_the_experiment(
     buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path
 ) -> None:
@@ -132,7 +132,6 @@ def test_a_crash_after_the_revert_rejects_the_experiment(
     assert json.loads((folder / "report.json").read_text())["chaos-console"]["crashes"][0]["place"] == "raft.rs:701"
 
 
-@pytest.mark.thorough
 def test_a_crash_ends_an_exploration(buggy: tuple[SimServer, ConsoleRunner]) -> None:
     code, output = buggy[1].run(
         "experiment", "explore", "--live", "--raw", "--fault", "restart", "--for", "25s", "--seed", "1"
@@ -140,7 +139,6 @@ def test_a_crash_ends_an_exploration(buggy: tuple[SimServer, ConsoleRunner]) -> 
     assert (code, f"crashed: {SNAPSHOT_WORDS}" in output) == (1, True), output
 
 
-@pytest.mark.thorough
 def test_a_crash_rejects_a_recorded_history(buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
     server, runner = buggy
     recording = runner.start("history", "record", "--raw", "--for", "4s", "--json")

@@ -83,6 +83,7 @@ def test_a_fault_by_its_own_name_can_be_written_down(word: str) -> None:
     assert written["method"][0]["provider"]["arguments"]["kind"] == word.lower()
 
 
+@pytest.mark.thorough
 def test_a_brief_without_conditions_of_its_own_asks_for_none() -> None:
     without = [
         e

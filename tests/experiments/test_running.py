@@ -21,6 +21,8 @@ from console.settings import SafetySettings, Settings
 from console.storage import Database, runs
 from tests.unhurried import relax_deadlines
 
+pytestmark = pytest.mark.thorough
+
 SAMPLE = ("domain-n-1", "tier-client")  # `make library` runs the others
 ALL_EXPERIMENTS = os.environ.get("CHAOS_LIBRARY") == "all"
 EXPERIMENT_NAMES = [p.stem for p in library.list_files()] if ALL_EXPERIMENTS else list(SAMPLE)
@@ -47,7 +49,6 @@ def has_run_files(folder: Path, run: str) -> bool:
     return any(o.get("src") == "lab" and o.get("kind") == "inject" for o in behaviour)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)
 async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Confirmed, with every mandatory gate, and no fault left."""
@@ -84,7 +85,6 @@ async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypat
         await session.close("the test is over")
 
 
-@pytest.mark.thorough
 async def test_two_targets_only_after_one_was_confirmed(tmp_path: Path) -> None:
     """A wider experiment needs a confirmed smaller one: without it nothing is injected."""
     e = load_experiment("domain-n-2")
@@ -102,7 +102,6 @@ async def test_two_targets_only_after_one_was_confirmed(tmp_path: Path) -> None:
         await session.close("the test is over")
 
 
-@pytest.mark.thorough
 async def test_what_chaos_toolkit_does_not_take_is_refused_before_anything_is_done(tmp_path: Path) -> None:
     """A rollback's missing module is found before the fault is injected, not when it is to be reverted."""
     whole = dict(load_experiment("domain-n-1").raw)

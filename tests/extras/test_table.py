@@ -26,6 +26,7 @@ def test_the_table_has_the_names_that_the_code_asks_for_and_no_others() -> None:
     assert set(re.findall(r'load_extra\("([^"]+)"\)', source)) | commands | screens == set(EXTRA_PARTS)
 
 
+@pytest.mark.thorough
 def test_the_help_and_a_console_load_no_extra() -> None:
     code = (
         "import sys, console.cli.main, console.cli.run, console.ui.app, console.session.factory;"

@@ -12,11 +12,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from console.platforms.docker.engine.endpoint import DEADLINE_VARIABLE
+
 from .bed import Bed
 from .journal_file import kill_watchdog
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND_S = 90.0
+ENGINE_DEADLINE_S = 30
 
 
 @dataclass(frozen=True)
@@ -47,8 +50,9 @@ class Shell:
 
     @property
     def env(self) -> dict[str, str]:
-        """The environment of every process of this shell."""
-        return {**os.environ, "CHAOS_CONSOLE_HOME": str(self.home), "PYTHONPATH": str(ROOT)}
+        """The environment of every process of this shell. An engine on a starved machine takes long to answer."""
+        own = {"CHAOS_CONSOLE_HOME": str(self.home), "PYTHONPATH": str(ROOT)}
+        return {DEADLINE_VARIABLE: str(ENGINE_DEADLINE_S), **os.environ, **own}
 
     @property
     def cluster_options(self) -> list[str]:

@@ -9,7 +9,6 @@ import pytest
 
 from console.model.fault import InjectionState, Outcome, Refusal
 from console.storage import Database
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands, Sessions
@@ -26,6 +25,7 @@ async def fill_disk(hand: Hand) -> None:
         await hand.actor.db.execute(f"CREATE TEMP TRIGGER full_{name} BEFORE {what} BEGIN {raised} END")
 
 
+@pytest.mark.thorough
 async def test_no_room_for_the_journal(bed: Bed, hands: Hands) -> None:
     """A fault that cannot be journalled is not injected; a present one is reverted, with a note about that."""
     hand = await hands(limit=2)
@@ -44,7 +44,8 @@ async def test_no_room_for_the_journal(bed: Bed, hands: Hands) -> None:
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@parametrize_first_quick("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
+@pytest.mark.thorough
+@pytest.mark.parametrize("step", [DAY_S, -DAY_S, 10 * 365 * DAY_S])
 async def test_a_stepped_clock_moves_no_expiry(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch, step: float
 ) -> None:
@@ -75,6 +76,7 @@ async def test_a_damaged_database_is_set_aside_and_said(bed: Bed, sessions: Sess
     assert kept[0].read_bytes().endswith(b"\xff" * 100)
 
 
+@pytest.mark.thorough
 async def test_another_boot_of_the_machine(bed: Bed, hands: Hands) -> None:
     """After a restart of the machine no process owns the earlier injections: all of them are due."""
     one = await hands()

@@ -45,6 +45,7 @@ async def test_injected_and_left_to_the_watchdog(bed: Bed, shell: Shell) -> None
     assert (audit.code, audit.data["intact"]) == (0, True)
 
 
+@pytest.mark.thorough
 async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) -> None:
     done = await shell.run("inject", "restart", "tikv1", *shell.cluster_options)
     assert done.code == 0, done.err
@@ -52,13 +53,15 @@ async def test_a_fault_that_ends_with_its_call_promises_no_revert(shell: Shell) 
     assert "reverted by itself" not in done.out
 
 
+@pytest.mark.thorough
 async def test_a_watch_beside_an_open_console_reverts_its_fault_and_leaves_no_record(
     bed: Bed, shell: Shell, sessions: Sessions
 ) -> None:
     record = Path((await sessions()).view().record_path)
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
     async with asyncio.timeout(90):
-        assert await watching.stdout.readline()  # the timeline is printed once the fault is in place
+        # The timeline is printed once the fault is in place.
+        assert await watching.stdout.readline(), (await watching.stderr.read()).decode()
         assert (await bed.inspect("tikv1"))["State"]["Paused"]
         watching.terminate()
         _, said = await watching.communicate()

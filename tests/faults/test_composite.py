@@ -36,6 +36,7 @@ async def test_a_rolling_restart_takes_one_after_the_other(bed: Bed, hands: Hand
     assert set(map_states(hand.database).values()) == {"reverted"}
 
 
+@pytest.mark.thorough
 async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -64,6 +65,7 @@ async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
         assert died == [f"die {bed.name('tikv0')}"]
 
 
+@pytest.mark.thorough
 async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -88,6 +90,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
     assert "did not reconnect and was started again" in repr(done[0])
 
 
+@pytest.mark.thorough
 async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
     """A majority must be asked for, allowed and within the limit; all of it is reverted."""
     narrow, wide = await hands(), await hands(limit=2)

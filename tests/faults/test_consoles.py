@@ -12,7 +12,6 @@ import pytest
 from console.model.fault import Injection, InjectionRequest, Refusal
 from console.session.live import Session
 from console.storage.leases import CONSOLE_LEASE, find_holder
-from tests.marks import parametrize_first_quick
 
 from .bed import DEADLINE_S, Bed
 from .fixtures import Sessions
@@ -65,7 +64,8 @@ REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]
 ]
 
 
-@parametrize_first_quick(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
+@pytest.mark.thorough
+@pytest.mark.parametrize(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
 async def test_the_journal_knows_what_ended_a_fault(
     bed: Bed, sessions: Sessions, reason: str, options: dict[str, Any], end: Callable[[Session], Awaitable[object]]
 ) -> None:
@@ -84,6 +84,7 @@ async def test_the_journal_knows_what_ended_a_fault(
     assert read_revert_reason(database, done[0].id).startswith(reason)
 
 
+@pytest.mark.thorough
 async def test_a_second_console_may_look(bed: Bed, sessions: Sessions) -> None:
     """One console per lab may inject; the next is read-only, names the first, and may take over later."""
     first = await sessions()
@@ -153,7 +154,8 @@ async def test_closing_reverts(bed: Bed, sessions: Sessions) -> None:
     assert await session.close("quit again") == results
 
 
-@parametrize_first_quick("seconds", [0.1, 0.25, 0.4, 0.7])
+@pytest.mark.thorough
+@pytest.mark.parametrize("seconds", [0.1, 0.25, 0.4, 0.7])
 async def test_leaving_at_once_leaves_nothing(bed: Bed, sessions: Sessions, seconds: float) -> None:
     """The session is closed while its helper containers still test the engine's abilities: they are removed."""
     session = await sessions(record=False)
@@ -185,6 +187,7 @@ async def _is_same(one: bool, other: bool) -> bool:
     return one == other
 
 
+@pytest.mark.thorough
 async def test_a_console_that_missed_its_renewals_still_owns_its_new_fault(sessions: Sessions) -> None:
     """On a starved machine the watchdog took such a fault for that of a dead console, while it was being applied."""
     session = await sessions()

@@ -47,6 +47,7 @@ def test_it_is_refused_before_anything_changes(stores: int, target: str, seconds
     run_in_virtual_time(play())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_target_gone", [False, True])
 def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gone: bool) -> None:
     async def lose_target(*_: Any) -> None:

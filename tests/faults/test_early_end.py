@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from console.faults import revert_procedure
 from console.faults.pd import admin as pd_admin
 from console.faults.watchdog import run_watchdog
 from console.model.fault import DETACHED_OWNER
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hand, Hands
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("kind", "command", "why"),
     [
         ("kill", "start", "tikv1 was started anew"),
@@ -35,12 +37,14 @@ async def test_a_command_from_outside_ends_a_fault(bed: Bed, hand: Hand, kind: s
     assert hand.actor.get_early_end(injection.id) == f"it ended early: {why}"
 
 
+@pytest.mark.thorough
 async def test_a_limit_outlasts_a_restart(bed: Bed, hand: Hand) -> None:
     injection = await hand.inject_or_fail("cpu", "tikv1")
     await bed.run_docker("restart", bed.name("tikv1"))
     assert await revert_procedure.find_early_end(hand.actor.lab, injection) == ""
 
 
+@pytest.mark.thorough
 async def test_the_watchdog_ends_a_detached_fault_that_was_undone(hands: Hands) -> None:
     actor = (hand := await hands(owner=DETACHED_OWNER)).actor
     injection = await hand.inject_or_fail("eviction", "tikv1")

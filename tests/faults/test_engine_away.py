@@ -19,7 +19,6 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .doorway import Doorway
@@ -56,7 +55,8 @@ async def behind(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
     await door.shut()
 
 
-@parametrize_first_quick(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
                                               ("loss", "tikv1"), ("cpu", "tikv2")])  # fmt: skip
 async def test_tried_again_until_it_answers(bed: Bed, behind: ActorBehindRelay, kind: str, target: str) -> None:
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
@@ -77,6 +77,7 @@ async def test_tried_again_until_it_answers(bed: Bed, behind: ActorBehindRelay, 
     assert map_states(behind.hand.database) == {injection.id: "reverted"}
 
 
+@pytest.mark.thorough
 async def test_back_within_the_revert(bed: Bed, behind: ActorBehindRelay) -> None:
     """If the engine returns soon enough, one revert suffices."""
     was = await bed.snapshot_service("tikv1")
@@ -90,6 +91,7 @@ async def test_back_within_the_revert(bed: Bed, behind: ActorBehindRelay) -> Non
     assert await bed.snapshot_service("tikv1") == was
 
 
+@pytest.mark.thorough
 async def test_the_watchdog_does_not_give_up(bed: Bed, behind: ActorBehindRelay) -> None:
     """Without a console and an engine, the watchdog waits until the engine returns."""
     was = await bed.snapshot_service("tikv1")
@@ -114,6 +116,7 @@ async def test_the_watchdog_does_not_give_up(bed: Bed, behind: ActorBehindRelay)
     assert await bed.snapshot_service("tikv1") == was
 
 
+@pytest.mark.thorough
 async def test_nothing_is_injected_without_an_engine(bed: Bed, behind: ActorBehindRelay) -> None:
     """The injection is refused in one sentence, and nothing is written to the journal."""
     await behind.hand.actor.list_availability()

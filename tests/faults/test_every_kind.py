@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from console.model.component import Role
 from console.model.fault import InjectionState, Outcome, Refusal
 from tests.marks import parametrize_first_quick
@@ -83,6 +85,7 @@ async def check_refusal(bed: Bed, hand: Hand, kind: str, target: str, code: str,
     assert map_states(hand.database) == {}
 
 
+@pytest.mark.thorough
 async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) -> None:
     """A target that ignores SIGTERM is killed after the grace period, and is started again all the same."""
     await bed.make_stubborn("tikv2")
@@ -94,6 +97,7 @@ async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) ->
     assert await bed.snapshot_service("tikv2") == picture
 
 
+@pytest.mark.thorough
 async def test_by_role(bed: Bed, hand: Hand) -> None:
     """A role selects one container at the injection; who has the role later does not matter."""
     injection = await hand.inject_or_fail("pause", "random")

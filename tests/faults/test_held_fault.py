@@ -6,7 +6,6 @@ import pytest
 
 from console.model.fault import Outcome
 from console.platforms.docker.engine import Engine, EngineError
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import KINDS, Hand
@@ -29,7 +28,8 @@ async def inject_if_possible(bed: Bed, hand: Hand, kind: str, duration_s: float 
     return (await hand.inject_or_fail(kind, "tikv1", duration_s, **{**given, **bed.params.get(kind, {})})).id
 
 
-@parametrize_first_quick("kind", HELD_KINDS)
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", HELD_KINDS)
 async def test_the_revert_needs_no_new_container(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -43,7 +43,8 @@ async def test_the_revert_needs_no_new_container(
     assert await bed.list_helpers() == []
 
 
-@parametrize_first_quick("kind", ["disk-slow", "one-way"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_the_helper_ended_the_fault_itself(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -63,7 +64,8 @@ async def test_the_helper_ended_the_fault_itself(
     assert await bed.list_helpers() == []
 
 
-@parametrize_first_quick("kind", ["disk-slow", "one-way"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
 async def test_somebody_killed_the_helper(bed: Bed, hand: Hand, kind: str) -> None:
     """Its fault stays in force, and a new helper reverts it."""
     was = await bed.snapshot_service("tikv1")

@@ -13,6 +13,7 @@ from .bed import STORES, SimBed
 from .fixtures import Hand
 
 
+@pytest.mark.thorough
 async def test_it_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand: Hand) -> None:
     hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES

@@ -20,7 +20,6 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.faults import helper, orphans
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
-from tests.marks import parametrize_first_quick
 
 from . import crashing
 from .bed import Bed
@@ -78,7 +77,8 @@ async def test_it_lands_after_all_was_verified(
     assert await bed.snapshot_service("tikv1") == was
 
 
-@parametrize_first_quick(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
 async def test_an_engine_that_answers_too_late(
     bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, request_: str
 ) -> None:
@@ -108,6 +108,7 @@ async def test_an_engine_that_answers_too_late(
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_a_helper_that_is_made_when_nobody_waits_for_it_any_more(
     bed: Bed, door: Doorway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -125,6 +126,7 @@ async def test_a_helper_that_is_made_when_nobody_waits_for_it_any_more(
     await engine.close()
 
 
+@pytest.mark.thorough
 async def test_it_is_over_when_no_call_can_land_any_more(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
     done = await hand.inject_or_fail("pause", "tikv1")
@@ -140,6 +142,7 @@ async def test_it_is_over_when_no_call_can_land_any_more(bed: Bed, hand: Hand, m
     await bed.wait_until(is_ended, "its end", 30)
 
 
+@pytest.mark.thorough
 async def test_the_end_is_reported_although_another_process_was_faster(hand: Hand) -> None:
     stale = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.revert_injections([stale.id])

@@ -22,7 +22,6 @@ from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
 from console.storage.leases import read_boot_clock
-from tests.marks import parametrize_first_quick
 
 from .bed import SERVICES, Bed
 from .fixtures import KINDS, Hand
@@ -40,7 +39,8 @@ UNMARKED_KINDS = [
 ]
 
 
-@parametrize_first_quick(("kind", "target", "told"), UNMARKED_KINDS)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "target", "told"), UNMARKED_KINDS)
 async def test_what_bears_no_mark_is_seen(
     bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, told: str
 ) -> None:
@@ -98,6 +98,7 @@ async def test_a_revert_sweeps_too(bed: Bed, lab: DockerLab, shell: Shell) -> No
     assert await bed.list_helpers() == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("event", [InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_FAILED])
 async def test_what_was_removed_is_not_stuck(bed: Bed, hand: Hand, event: InjectionEvent) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
@@ -134,6 +135,7 @@ async def test_down_leaves_nothing_partial(
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_what_pd_keeps_outlives_its_container(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """An eviction ends only if the container is removed with its volumes."""
     db = await Database.open_in(get_state_dir())
@@ -146,6 +148,7 @@ async def test_what_pd_keeps_outlives_its_container(bed: Bed, lab: DockerLab, ha
     assert await close_removed_lab(bed.project, with_data=True) == []
 
 
+@pytest.mark.thorough
 async def test_not_back_while_a_call_may_land(
     hand: Hand, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.model.fault import Outcome
 
 from .bed import Bed
@@ -9,6 +11,7 @@ from .fixtures import Hand
 from .journal_file import map_states
 
 
+@pytest.mark.thorough
 async def test_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
     """The container leaves both networks and returns to both, with its aliases and its fixed address."""
     second = await bed.add_network()
@@ -23,6 +26,7 @@ async def test_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
     await bed.run_docker("network", "disconnect", second, bed.name("tikv1"))
 
 
+@pytest.mark.thorough
 async def test_a_network_that_is_gone(bed: Bed, hand: Hand) -> None:
     """The revert is FAILED and names the removed network; the other networks are joined again."""
     second = await bed.add_network()

@@ -56,6 +56,7 @@ async def test_with_no_journal_at_all(
     assert await bed.snapshot_service(target) == picture
 
 
+@pytest.mark.thorough
 async def test_what_is_live_is_left_alone(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -134,6 +135,7 @@ async def test_who_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert not helper_owner.is_maker_alive({helper_owner.OWNER_LABEL: f"{machine} 999999999 "})
 
 
+@pytest.mark.thorough
 async def test_where_nothing_can_be_looked_for_is_said(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:

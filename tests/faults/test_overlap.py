@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.model.fault import InjectionRequest, Outcome, Refusal
 
 
+@pytest.mark.thorough
 def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
@@ -26,6 +29,7 @@ def test_the_kill_switch_removes_schedulers_while_pd_has_no_leader() -> None:
     run_in_virtual_time(play())
 
 
+@pytest.mark.thorough
 def test_a_scheduler_that_a_new_leader_has_not_started_yet_is_removed_all_the_same() -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:

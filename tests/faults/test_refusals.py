@@ -66,6 +66,7 @@ async def test_a_refusal_touches_nothing(
     assert (action, data["code"]) == ("refused", code)
 
 
+@pytest.mark.thorough
 async def test_what_is_down_already(bed: Bed, hand: Hand) -> None:
     """No fault is injected into a target that is down or paused, whoever did that."""
     await bed.run_docker("pause", bed.name("tikv1"))
@@ -75,6 +76,7 @@ async def test_what_is_down_already(bed: Bed, hand: Hand) -> None:
     assert (await hand.inject("pause", "tikv2")).code == "NOT_RUNNING"
 
 
+@pytest.mark.thorough
 async def test_conflict_and_blast_radius(bed: Bed, hands: Hands) -> None:
     """A target has at most one fault, and only one target has one unless more are allowed."""
     one = await hands()
@@ -96,6 +98,7 @@ async def test_the_majority(bed: Bed, hand: Hand) -> None:
     assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
 
 
+@pytest.mark.thorough
 async def test_stale_monitoring(bed: Bed, hand: Hand) -> None:
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
@@ -107,6 +110,7 @@ async def test_stale_monitoring(bed: Bed, hand: Hand) -> None:
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "running"
 
 
+@pytest.mark.thorough
 async def test_labels(bed: Bed, hand: Hand) -> None:
     """A container without the label is not injected upon, nor is any beside one of production."""
     await bed.add_guest("tikv7", {})
@@ -119,6 +123,7 @@ async def test_labels(bed: Bed, hand: Hand) -> None:
     assert await bed.list_changes(began) == []
 
 
+@pytest.mark.thorough
 async def test_the_lever(bed: Bed, hands: Hands) -> None:
     """After the kill switch every console stays disarmed until somebody arms it with a reason."""
     one, two = await hands(), await hands()
@@ -142,6 +147,7 @@ async def test_the_lever(bed: Bed, hands: Hands) -> None:
     assert ("arm", "the smoke is gone") in [(a, d.get("reason")) for a, d in read_audit(one.database)]
 
 
+@pytest.mark.thorough
 async def test_pressing_the_kill_switch_with_nothing_injected(bed: Bed, hand: Hand) -> None:
     """Nothing is changed in the cluster, but the console is disarmed."""
     began = await bed.read_time()

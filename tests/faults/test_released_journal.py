@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from console.platforms.docker.lab import DockerLab
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hands, read_monitored_cluster
@@ -15,7 +16,8 @@ from .test_crash import snapshot_cluster
 ROWS_BY_KIND = map_rows_by_kind(on_pods=False)
 
 
-@parametrize_first_quick("kind", ROWS_BY_KIND)
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ROWS_BY_KIND)
 async def test_a_released_row_reverts_its_fault(
     bed: Bed, lab: DockerLab, hands: Hands, tmp_path: Path, kind: str
 ) -> None:

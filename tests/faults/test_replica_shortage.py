@@ -55,6 +55,7 @@ async def test_none_lacking_is_three_short_answers() -> None:
     assert await ask_shortage(lambda check: build_http_answer(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 40, MAX_REGIONS_READ])
 async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
     listed = build_http_answer(200, build_short_regions(number))
@@ -65,6 +66,7 @@ async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
     assert found[1] == {1, 2}
 
 
+@pytest.mark.thorough
 async def test_a_list_beyond_that_is_not_read_and_not_taken_for_none() -> None:
     """A large cluster that lost a store lists all of its regions."""
     listed = build_http_answer(200, build_short_regions(30_000))

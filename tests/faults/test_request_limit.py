@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.model.fault import InjectionRequest
-from tests.marks import parametrize_first_quick
 
 from .bed import Bed
 from .fixtures import Hands, read_monitored_cluster
@@ -11,7 +12,8 @@ from .fixtures import Hands, read_monitored_cluster
 ALL_STORES = "all-stores"
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("console", "asked", "selector", "most"),
     [
         (3, None, ALL_STORES, None),

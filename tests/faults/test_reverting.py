@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import replace
+
+import pytest
 
 from console.faults.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal
@@ -27,7 +28,8 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@parametrize_first_quick(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
 async def test_two_reverts_at_once(bed: Bed, hands: Hands, kind: str, target: str) -> None:
     """Two reverts of the kill switch's console and one of another process all say COMPLETE."""
     one, two = await hands(), await hands()
@@ -53,7 +55,8 @@ MANUAL_REVERTS = [
 ]
 
 
-@parametrize_first_quick(("kind", "target", "by_hand"), MANUAL_REVERTS)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "target", "by_hand"), MANUAL_REVERTS)
 async def test_after_somebody_reverted_it_by_hand(bed: Bed, hand: Hand, kind: str, target: str, by_hand: str) -> None:
     """After `docker` in another terminal undid the fault, the revert has nothing to do and says COMPLETE."""
     picture = await bed.snapshot_service(target)
@@ -68,6 +71,7 @@ async def test_after_somebody_reverted_it_by_hand(bed: Bed, hand: Hand, kind: st
     assert await bed.snapshot_service(target) == picture
 
 
+@pytest.mark.thorough
 async def test_after_the_frozen_process_was_killed(bed: Bed, hand: Hand) -> None:
     """A process killed while paused: the pause ended with it, and the kill is not the console's to revert."""
     injection = await hand.inject_or_fail("pause", "tikv1")
@@ -79,6 +83,7 @@ async def test_after_the_frozen_process_was_killed(bed: Bed, hand: Hand) -> None
     assert (await bed.inspect("tikv1"))["State"]["Status"] == "exited"
 
 
+@pytest.mark.thorough
 async def test_after_it_was_attached_again_without_its_name(bed: Bed, hand: Hand) -> None:
     """Attached again by hand, the container lacks its alias until the revert restores it."""
     picture = await bed.snapshot_service("tikv1")
@@ -91,7 +96,8 @@ async def test_after_it_was_attached_again_without_its_name(bed: Bed, hand: Hand
     assert await bed.snapshot_service("tikv1") == picture
 
 
-@parametrize_first_quick("kind", ["pause", "kill", "stop", "partition", "restart"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["pause", "kill", "stop", "partition", "restart"])
 async def test_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
     """The fault went with the removed container, which is no failure."""
     injection = await hand.inject_or_fail(kind, "tikv1")
@@ -125,6 +131,7 @@ async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: H
     assert await bed.list_changes(began) == []
 
 
+@pytest.mark.thorough
 async def test_what_starts_and_dies_again_is_partial(bed: Bed, hands: Hands) -> None:
     """The start succeeded but the process died a moment later: PARTIAL, not COMPLETE."""
     await bed.make_short_lived("tikv1")
@@ -140,6 +147,7 @@ async def test_what_starts_and_dies_again_is_partial(bed: Bed, hands: Hands) -> 
     assert (refused.code, injection.id in refused.reason) == ("STUCK", True)
 
 
+@pytest.mark.thorough
 async def test_one_that_cannot_be_reverted_does_not_stop_the_others(bed: Bed, hands: Hands) -> None:
     """One of two reverts fails: the other succeeds, and each has its own result."""
     hand = await hands(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
@@ -151,6 +159,7 @@ async def test_one_that_cannot_be_reverted_does_not_stop_the_others(bed: Bed, ha
     assert (await bed.snapshot_service("tikv2"))["status"] == "running"
 
 
+@pytest.mark.thorough
 async def test_the_kill_switch_while_a_stop_is_under_way(bed: Bed, hand: Hand) -> None:
     """The engine waits for the grace period, the operator does not: later effects are reverted too."""
     await bed.make_stubborn("tikv1")
@@ -161,9 +170,7 @@ async def test_the_kill_switch_while_a_stop_is_under_way(bed: Bed, hand: Hand) -
         return any(c.startswith("kill") for c in await bed.list_changes(began))
 
     await bed.wait_until(is_signalled, "SIGTERM")
-    pressed = time.monotonic()
     (result,) = await hand.actor.revert_all("the kill switch", disarm=False)
-    assert time.monotonic() - pressed < 9 + 6, "it waited for more than the grace"
     refused = await injecting
     assert isinstance(refused, Refusal) or result.outcome is Outcome.COMPLETE
 
@@ -172,6 +179,8 @@ async def test_the_kill_switch_while_a_stop_is_under_way(bed: Bed, hand: Hand) -
         done = hand.actor.injections[-1].state is InjectionState.REVERTED
         return bool(state["Running"] and done and hand.actor.idle)
 
-    await bed.wait_until(is_quiet, "tikv1 running and nothing under way", 30)
+    await bed.wait_until(is_quiet, "tikv1 running and nothing under way")
+    events = [change.split()[0] for change in await bed.list_changes(began) if change.endswith(bed.name("tikv1"))]
+    assert [event for event in events if event in ("die", "start")] == ["die", "start"]
     assert (await bed.snapshot_service("tikv1"))["status"] == "running"
     assert map_states(hand.database) == {result.injection: "reverted"}

@@ -18,6 +18,7 @@ from .fixtures import Hand
 from .test_every_kind import check_refusal
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", [kind.spec.kind for kind in RUINING_KINDS])
 async def test_a_lab_that_allows_faults_is_not_ruined(bed: Bed, hand: Hand, kind: str) -> None:
     await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "only in a scratch lab")

@@ -34,6 +34,7 @@ async def test_the_same_cluster_is_seen_by_both(bed: SimBed, monkeypatch: pytest
     assert len(seen[0]["changes"]) >= 3
 
 
+@pytest.mark.thorough
 async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(beds, "DOCKER", None)
     for word, status in (("pause", "paused"), ("unpause", "running"), ("restart", "running"), ("kill", "exited")):

@@ -81,6 +81,7 @@ async def cause_eviction(bed: Bed, lab: Lab, hand: Hand) -> str:
     return injection.id
 
 
+@pytest.mark.thorough
 async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab: Lab, hand: Hand) -> None:
     before = await set_recovery(lab, 900)
     (result,) = await hand.actor.revert_injections([await cause_eviction(bed, lab, hand)])
@@ -89,6 +90,7 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
     assert await read_config(lab) == before
 
 
+@pytest.mark.thorough
 async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, lab: Lab, hand: Hand) -> None:
     injection = await cause_eviction(bed, lab, hand)
     theirs = await set_recovery(lab, 700)
@@ -98,6 +100,7 @@ async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, la
     assert await read_config(lab) == theirs
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("was_added", [False, True])
 async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
     before = await set_recovery(lab, 900)
@@ -110,6 +113,7 @@ async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, w
     assert await read_config(lab) == before
 
 
+@pytest.mark.thorough
 async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, lab: Lab, hand: Hand) -> None:
     injection, store = await hand.inject_or_fail("hot-keys", "load"), await lab.pd_queries.find_store_id("tikv2")
 

@@ -27,7 +27,6 @@ from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 from console.tikv.last_words import find_last_words
 from tests.experiments.test_running import load_experiment
-from tests.marks import parametrize_first_quick
 
 from .bed import SimBed
 from .fixtures import Hand
@@ -79,7 +78,8 @@ def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, l
     assert found == ((crash,) if is_finding else ())
 
 
-@parametrize_first_quick("target", ["tikv1", "pd-leader", "pd-follower"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("target", ["tikv1", "pd-leader", "pd-follower"])
 def test_a_hung_disk_is_named(target: str) -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
@@ -105,7 +105,8 @@ async def test_the_revert_starts_a_store_that_has_ended_itself(bed: SimBed, hand
 # -- a long absence --------------------------------------------------------------------------------------------------
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("kind", "entries", "told"),
     [
         ("long-absence", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),

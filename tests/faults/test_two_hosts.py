@@ -77,6 +77,7 @@ async def inject(session: Session, kind: str, target: str) -> str:
     return done[0].id
 
 
+@pytest.mark.thorough
 async def test_it_is_one_cluster(session: Session) -> None:
     cluster = session.view().cluster
     assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_FIRST, ON_SECOND)
@@ -95,6 +96,7 @@ async def test_a_fault_acts_on_the_host_of_its_target(hosts: TwoHosts, session: 
         assert hosts.read_status(target) == "running"
 
 
+@pytest.mark.thorough
 async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: TwoHosts, session: Session) -> None:
     """They are not taken for dead, nothing new is injected, and all is seen again when the engine is back."""
     await hosts.door.shut()

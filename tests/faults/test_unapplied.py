@@ -51,6 +51,7 @@ async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> N
     assert await bed.list_helpers() == []
 
 
+@pytest.mark.thorough
 async def test_an_intent_alone_asks_the_engine_nothing(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -69,6 +70,7 @@ async def test_an_intent_alone_asks_the_engine_nothing(
     await bed.run_docker("unpause", bed.name("tikv1"))
 
 
+@pytest.mark.thorough
 async def test_its_console_begins_just_then(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """The injection was read as an intent, but is under way when it is to be closed: then it is reverted."""
     done = await hand.inject_or_fail("pause", "tikv1")
@@ -78,6 +80,7 @@ async def test_its_console_begins_just_then(bed: Bed, lab: DockerLab, hand: Hand
     assert not (await bed.inspect("tikv1"))["State"]["Paused"]
 
 
+@pytest.mark.thorough
 async def test_reverted_before_it_was_applied(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reverse case: another process closes the intent first, and nothing is injected."""
     begin = Journal.begin
@@ -94,6 +97,7 @@ async def test_reverted_before_it_was_applied(bed: Bed, hand: Hand, monkeypatch:
     assert await bed.list_changes(since) == []
 
 
+@pytest.mark.thorough
 async def test_what_does_not_say_how_to_undo_it_is_for_a_human(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     done = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.db.execute("UPDATE injections SET undo = '{\"cont'")

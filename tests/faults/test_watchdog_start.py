@@ -50,6 +50,7 @@ async def test_one_that_fails_is_an_error_at_once(tmp_path: Path, monkeypatch: p
     await db.close()
 
 
+@pytest.mark.thorough
 async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     with watchdog_process.keep_watchdog_ready(db.path):
@@ -68,6 +69,7 @@ def test_one_that_gets_no_lab_is_ended(tmp_path: Path) -> None:
     assert process.returncode is not None
 
 
+@pytest.mark.thorough
 def test_one_whose_command_dies_ends_by_itself(tmp_path: Path) -> None:
     with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
         (process,) = watchdog_process._standing_by

@@ -11,6 +11,8 @@ from console.sim.server import SimServer
 
 from .conftest import PATIENCE_S
 
+pytestmark = pytest.mark.thorough
+
 
 async def skew(session: Session, target: str, offset: float) -> str:
     done = await session.operations.inject(InjectionRequest("clock-skew", target, {"offset": offset}))
@@ -22,7 +24,6 @@ def read_offset(server: SimServer, name: str) -> float:
     return server.call(lambda world: world.find_container(name).clock_offset)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(("target", "offset"), [("tikv1", -600), ("tikv1", 300), ("pd0", 30), ("pd0", -600)])
 async def test_a_clock_is_wrong_and_right_again(
     session: Session, server: SimServer, target: str, offset: float
@@ -37,7 +38,6 @@ async def test_a_clock_is_wrong_and_right_again(
     assert read_offset(server, target) == 0
 
 
-@pytest.mark.thorough
 async def test_a_clock_that_stays_wrong_is_said_with_its_remedy(session: Session, server: SimServer) -> None:
     """A chaos-daemon that was started anew recovers nothing, and Chaos Mesh says that it has."""
     injection = await skew(session, "tikv1", -600)
@@ -54,7 +54,6 @@ async def test_a_clock_that_stays_wrong_is_said_with_its_remedy(session: Session
     assert "delete pod tikv1" in result.detail
 
 
-@pytest.mark.thorough
 async def test_the_wrong_clock_of_the_pd_leader_is_no_incident(session: Session) -> None:
     """PD misses every store until the next heartbeats, which come within ten seconds."""
     assert await session.wait_until(lambda: session.view().cluster.leader is not None, PATIENCE_S)

@@ -16,9 +16,10 @@ from console.observe.record_truth import list_injections
 from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
-from tests.marks import parametrize_first_quick
 
 from .conftest import PATIENCE_S
+
+pytestmark = pytest.mark.thorough
 
 KINDS = (
     "kill", "partition", "isolate-pd", "isolate-peers", "isolate-clients", "one-way", "loss", "latency", "reorder",
@@ -37,7 +38,7 @@ def count_objects(server: SimServer, kube: KubeServer) -> int:
     return server.call(lambda _: sum(len(v) for k, v in kube.state.objects.items() if k != "pods"))
 
 
-@parametrize_first_quick("kind", KINDS)
+@pytest.mark.parametrize("kind", KINDS)
 async def test_a_fault_is_injected_and_taken_back(
     session: Session, server: SimServer, kube: KubeServer, kind: str
 ) -> None:
@@ -48,7 +49,6 @@ async def test_a_fault_is_injected_and_taken_back(
     assert count_objects(server, kube) == 0
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["stop", "restart"])
 async def test_a_process_that_ends_comes_back_by_itself(
     session: Session, server: SimServer, kube: KubeServer, kind: str
@@ -59,7 +59,6 @@ async def test_a_process_that_ends_comes_back_by_itself(
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
 
 
-@pytest.mark.thorough
 async def test_what_does_not_recover_is_said_with_the_reason(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -96,9 +95,9 @@ async def test_a_namespace_has_to_allow_faults(session: Session, server: SimServ
 
 
 async def test_a_pd_member_is_ill_for_less_time_than_its_operator_waits(session: Session) -> None:
-    short, long = [
-        await session.operations.preview(InjectionRequest("kill", "pd0", duration_s=seconds)) for seconds in (None, 300)
-    ]
+    # On a starved machine the other members may seem lost, which is not what this test is about.
+    requests = [InjectionRequest("kill", "pd0", duration_s=each, allow_quorum_loss=True) for each in (None, 300)]
+    short, long = [await session.operations.preview(request) for request in requests]
     assert (short.refusal, short.expires_s) == (None, 240)
     assert long.refusal is not None
     assert "240 s is the most" in long.refusal.reason
@@ -113,7 +112,6 @@ async def test_a_stop_may_take_its_whole_grace(
     assert not isinstance(await session.operations.inject(InjectionRequest("stop", "tikv1", duration_s=1)), Refusal)
 
 
-@pytest.mark.thorough
 async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     """It is not frozen: the console's own bridge accepts the connection."""
     await inject(session, "partition")
@@ -128,7 +126,6 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     assert not evidence.is_missing(Symptom.NO_NETWORK)
 
 
-@pytest.mark.thorough
 async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: SimServer, kube: KubeServer) -> None:
     before = session.view().cluster.instances["tikv1"].id
     injection = await inject(session, "latency")
@@ -156,7 +153,6 @@ async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> Non
     assert [j.diagnosis.fault for j in session.judged if j.diagnosis.component == "tikv1"] == ["kill"]
 
 
-@pytest.mark.thorough
 async def test_a_full_disk_is_a_crash_that_ends_the_fault(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -173,7 +169,6 @@ async def test_a_full_disk_does_not_take_the_majority(session: Session, server: 
     assert preview.refusal.code == "QUORUM"
 
 
-@pytest.mark.thorough
 async def test_a_fault_whose_object_somebody_deletes_has_ended(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
@@ -182,7 +177,7 @@ async def test_a_fault_whose_object_somebody_deletes_has_ended(
     assert f"the object cc-{injection} was deleted" in await wait_until_ended(session, injection)
 
 
-@parametrize_first_quick(
+@pytest.mark.parametrize(
     ("kind", "failure", "is_daemon_down", "cause"),
     [
         ("latency", "unable to set tcs for pod tikv1", False, "may lack sch_netem"),
@@ -209,7 +204,6 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None
 
 
-@pytest.mark.thorough
 async def test_without_the_right_to_withdraw_the_remedy_is_named(session: Session, kube: KubeServer) -> None:
     kube.chaos.apply_failure = "unable to set tcs for pod tikv1"
     kube.denied.add("patch podnetworkchaos")

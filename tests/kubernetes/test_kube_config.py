@@ -80,6 +80,7 @@ def test_the_environment_names_a_proxy(
     assert choose_proxy(server, "socks5://own.test") == "socks5://own.test"
 
 
+@pytest.mark.thorough
 async def test_a_pod_uses_its_service_account(config: Path, pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     config.with_name("config").write_text("")
     for name, content in (("token", "first"), ("namespace", "tidb\n"), ("ca.crt", (pki / "ca.pem").read_text())):

@@ -41,6 +41,7 @@ async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: d
     return front.seen[-1][1:]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("user", "headers", "has_certificate"),
     [

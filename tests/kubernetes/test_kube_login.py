@@ -39,6 +39,7 @@ def format_token(expiry: float) -> str:
     return format_answer(token="a", expirationTimestamp=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expiry)))
 
 
+@pytest.mark.thorough
 async def test_one_run_serves_all_requests_until_the_expiry(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_token(clock.now + 25)))
     for step_s, runs in ((0, 1), (20, 1), (6, 2), (1, 2)):  # the second run gives a token that has expired
@@ -46,6 +47,7 @@ async def test_one_run_serves_all_requests_until_the_expiry(front: LoginServer, 
         assert (await ask_many(api), front.count_runs()) == ([], runs)
 
 
+@pytest.mark.thorough
 async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_token(clock.now + 60)))
     await ask_many(api)
@@ -58,6 +60,7 @@ async def test_the_old_token_serves_during_an_early_renewal(front: LoginServer, 
         assert (await ask_many(api), front.count_runs()) == ([], 2)
 
 
+@pytest.mark.thorough
 async def test_a_refusal_renews_once_and_then_after_pauses(front: LoginServer, clock: SimpleNamespace) -> None:
     api = front.open_api(front.write_plugin(format_answer(token="a")))
     await ask_many(api)
@@ -80,6 +83,7 @@ async def test_a_failing_plugin_is_quoted_and_paused(front: LoginServer, clock: 
         assert front.count_runs() == runs
 
 
+@pytest.mark.thorough
 async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: SimpleNamespace) -> None:
     api, front.token = front.open_api({"token": "a\n"}), "b"
     front.write_config({"token": "b"}, {"server": f"{front.url}/another"})
@@ -97,6 +101,7 @@ async def test_a_login_is_shown_and_has_no_deadline(front: LoginServer, capfd: p
     assert capfd.readouterr().err == "code AB-12: "
 
 
+@pytest.mark.thorough
 async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     user = front.write_plugin(format_answer(token="a"))
     front.write_config(user)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from unittest import mock
 
+import pytest
+
 from console.model.fault import InjectionRequest, Refusal
 from console.platforms.kubernetes import source as pod_source
 from console.platforms.kubernetes.namespace import KubePods
@@ -16,6 +18,7 @@ from console.sim.wire.kubernetes.server import KubeServer
 from .conftest import ADDRESS, PATIENCE_S
 
 
+@pytest.mark.thorough
 async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session: Session) -> None:
     assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, PATIENCE_S)
     cluster = session.view().cluster
@@ -23,6 +26,7 @@ async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session:
     assert {c.host for c in cluster.instances.values()} == {"node1", "node2", "node3"}
 
 
+@pytest.mark.thorough
 async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: SimServer, kube: KubeServer) -> None:
     def forget() -> None:
         """End every watch, and forget the versions from which they would go on."""
@@ -35,6 +39,7 @@ async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: Sim
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
 
 
+@pytest.mark.thorough
 async def test_a_pod_made_anew_is_another_container(session: Session) -> None:
     before = session.view().cluster.instances["tikv0"].id
     done = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
@@ -44,6 +49,7 @@ async def test_a_pod_made_anew_is_another_container(session: Session) -> None:
     )
 
 
+@pytest.mark.thorough
 async def test_a_pod_has_the_zone_of_its_node(session: Session) -> None:
     zones = {name: c.zone for name, c in session.view().cluster.instances.items()}
     assert (zones["pd0"], zones["tikv1"], zones["tikv2"]) == ("zone-a", "zone-b", "zone-c")
@@ -74,6 +80,7 @@ def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
     assert parse_pod(pod, {}).state == "exited"
 
 
+@pytest.mark.thorough
 async def test_a_watch_that_falls_silent_is_given_up(session: Session, server: SimServer, kube: KubeServer) -> None:
     """A connection that was lost without a sign brings neither changes nor its end."""
     is_silent = asyncio.Event()

@@ -105,6 +105,7 @@ async def hold_handshake(server: SimServer) -> AsyncIterator[None]:
         yield
 
 
+@pytest.mark.thorough
 async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeLab, forwards: Counter[str]) -> None:
     url = await find_store(lab)
     assert await wait_for_verdict(url) is Reach.OK
@@ -141,6 +142,7 @@ async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
     assert await wait_for_verdict(url) is Reach.OK
 
 
+@pytest.mark.thorough
 async def test_a_dead_store_hangs_up_and_a_dead_server_tells_nothing(lab: KubeLab, server: SimServer) -> None:
     url = await find_store(lab)
     assert await wait_for_verdict(url) is Reach.OK

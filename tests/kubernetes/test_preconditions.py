@@ -54,6 +54,7 @@ async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
 
 
+@pytest.mark.thorough
 async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer) -> None:
     kube.processor = "arm64"
     (refused,) = [p.message for p in await check_all(lab) if p.name == "faults" and not p.ok]

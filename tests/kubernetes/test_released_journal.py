@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+import pytest
+
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.platform import WantedLab, find_platform
@@ -19,7 +21,6 @@ from tests.faults.released_journal import (
     revert_released,
     write_released_database,
 )
-from tests.marks import parametrize_first_quick
 
 from .conftest import ADDRESS
 from .test_faults_on_pods import count_objects
@@ -27,7 +28,8 @@ from .test_faults_on_pods import count_objects
 ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
 
 
-@parametrize_first_quick("kind", ROWS_BY_KIND)
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ROWS_BY_KIND)
 async def test_a_released_row_reverts_its_fault(server: SimServer, kube: KubeServer, tmp_path: Path, kind: str) -> None:
     rows = ROWS_BY_KIND[kind]
     lab = await find_platform(ADDRESS).find_lab(WantedLab(ADDRESS))

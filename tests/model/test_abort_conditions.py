@@ -117,6 +117,7 @@ def test_it_must_hold_in_a_row() -> None:
     assert (str(tripped), tripped.since) == ("throughput < 50% for 3 s (measured 30%)", 14)
 
 
+@pytest.mark.thorough
 @given(st.lists(st.floats(0, 200), min_size=1, max_size=30), st.integers(0, 5))
 def test_it_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold: int) -> None:
     seen = AbortWatch((AbortCondition("throughput", True, 100, "/s", hold),))

@@ -24,6 +24,7 @@ def test_a_whole_number(given_: object, number: int | None) -> None:
     assert parse_whole(given_) == number
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text(alphabet="0129\u00b2\u2460\u0663ab-") | st.just("pd1\u00b2") | st.just("9" * 5000)))
 def test_any_names_have_an_order(names: list[str]) -> None:
     assert len(sorted(names, key=natural_sort_key)) == len(names)

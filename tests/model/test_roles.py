@@ -21,6 +21,7 @@ def test_a_server_is_known_by_name_image_and_program(role: Role) -> None:
     assert {find_program_role("", (f"/bin/{program}",)) for program in role.traits.programs} == {role}
 
 
+@pytest.mark.thorough
 def test_the_row_of_the_manual_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the row goes into a copy of the source, on which `invented_role.py` runs."""
     row = re.search(r"^CACHE = .*$", (ROOT / "docs/extending.md").read_text(encoding="utf-8"), re.MULTILINE)

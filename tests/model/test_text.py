@@ -22,6 +22,7 @@ from console.model.text import (
 )
 
 
+@pytest.mark.thorough
 @given(st.text())
 def test_nothing_invisible_survives(text: str) -> None:
     assert not [c for c in clean_line(text) if unicodedata.category(c) in ("Cc", "Cf", "Cs", "Co", "Zl", "Zp")]

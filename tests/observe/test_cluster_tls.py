@@ -16,7 +16,6 @@ from console.observe import probe
 from console.observe.tls_check import TlsCheck, is_tls_port
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS, SPEAKS_TLS, TlsAccess, TlsError, load_tls
-from tests.marks import parametrize_first_quick
 from tests.pki import OPENSSL, build_server_context, create_certificates
 
 needs_openssl = pytest.mark.skipif(shutil.which(OPENSSL) is None, reason="no openssl on this machine")
@@ -46,7 +45,8 @@ def load_test_tls(pki: Path, *, pair: bool = False) -> TlsAccess:
     return load_tls(str(pki / "ca.pem"), cert, key, None)
 
 
-@parametrize_first_quick("mutual", [False, True])
+@pytest.mark.thorough
+@pytest.mark.parametrize("mutual", [False, True])
 async def test_with_the_right_certificates(pki: Path, mutual: bool) -> None:
     tls = load_test_tls(pki, pair=mutual)
     async with serve_tls(pki, mutual=mutual) as port:

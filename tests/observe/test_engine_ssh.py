@@ -79,6 +79,7 @@ def url(port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
         sim.close()
 
 
+@pytest.mark.thorough
 async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
     where = find_endpoint(url)
     assert where.remote
@@ -94,6 +95,7 @@ async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
         await engine.close()
 
 
+@pytest.mark.thorough
 async def test_a_host_that_lets_nobody_in_is_one_line(url: str, tmp_path: Path) -> None:
     (tmp_path / "authorized").write_text("")
     engine = Engine(find_endpoint(url), deadline_s=10)

@@ -13,7 +13,6 @@ import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.sim.server import SimServer
-from tests.marks import parametrize_first_quick
 from tests.pki import build_server_context
 
 
@@ -63,7 +62,8 @@ def choose_context(
     context.ContextAPI.create_context("lab", host=f"tcp://127.0.0.1:{port}", tls_cfg=tls, skip_tls_verify=not verify)
 
 
-@parametrize_first_quick("bundle", ["", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("bundle", ["", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"])
 async def test_the_context_s_own_ca_counts_whatever_the_environment_names(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bundle: str
 ) -> None:

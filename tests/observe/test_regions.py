@@ -97,6 +97,7 @@ async def test_of_thousands_the_troubled_ones_are_listed() -> None:
     assert [health.state for health in judged] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
 
 
+@pytest.mark.thorough
 def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
     async def watch_kill() -> None:
         async with open_virtual_session(1) as session:

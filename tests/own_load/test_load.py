@@ -59,6 +59,7 @@ async def revert(session: Session) -> None:
     assert result.outcome is Outcome.COMPLETE, result.detail
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("workload", "share"), [("a", 0.5), ("b", 0.05), ("c", 0.0)])
 def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str, share: float) -> None:
     async def scene(session: Session) -> None:
@@ -86,6 +87,7 @@ def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str,
     play(scene)
 
 
+@pytest.mark.thorough
 def test_a_stall_is_a_hole_and_is_not_made_up_for(play: Play) -> None:
     async def scene(session: Session) -> None:
         await session.own_load.start(RAW_LOAD)
@@ -125,6 +127,7 @@ def test_starting_and_stopping_it_is_no_incident_and_pausing_it_is_named(play: P
     play(scene)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "params"), [("overload", {"threads": 8, "rate": 400}), ("hot-keys", {"threads": 1})])
 def test_a_second_client_adds_requests_that_are_not_in_its_figures(play: Play, kind: str, params: Any) -> None:
     async def count_requests(world: World) -> Counter[bytes]:
@@ -171,6 +174,7 @@ def test_it_writes_nothing_without_consent(play: Play, obstacle: str, reason: st
     play(scene)
 
 
+@pytest.mark.thorough
 def test_beside_a_tidb_it_goes_through_sql(
     play: Play,
     server: SqlStandIn,  # noqa: F811
@@ -196,6 +200,7 @@ def test_beside_a_tidb_it_goes_through_sql(
     play(scene)
 
 
+@pytest.mark.thorough
 def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play) -> None:
     async def scene(session: Session) -> None:
         assert await needs_own_load(session, build_experiment())

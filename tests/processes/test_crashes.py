@@ -42,6 +42,7 @@ async def list_summaries(session: Session) -> list[str]:
     return [crash.summary for crash in await session.list_crashes(0.0, allows_kills=True)]
 
 
+@pytest.mark.thorough
 async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
@@ -58,6 +59,7 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) ->
         await revert(session)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_panicked", [True, False])
 async def test_a_panic_of_go_is_in_the_standard_error(servers: StandIns, has_panicked: bool) -> None:
     errors = servers.folder["tikv2"] / "errors"
@@ -72,6 +74,7 @@ async def test_a_panic_of_go_is_in_the_standard_error(servers: StandIns, has_pan
         assert await list_summaries(session) == ([f"tikv2 crashed: {GO_WORDS}"] if has_panicked else [])
 
 
+@pytest.mark.thorough
 async def test_a_crash_before_the_session_is_told(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}"):
@@ -100,6 +103,7 @@ def test_a_kill_for_memory_is_counted_in_the_nearest_group(tmp_path: Path) -> No
     assert counter.has_risen()
 
 
+@pytest.mark.thorough
 @pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="it needs Linux")
 async def test_an_end_wakes_the_watch_and_a_pause_shows() -> None:
     with subprocess.Popen(["sleep", "600"]) as sleeper:

@@ -24,6 +24,8 @@ from console.tikv.tls import NO_TLS
 
 from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
 
+pytestmark = pytest.mark.thorough
+
 
 async def list_servers(servers: StandIns) -> dict[str, InstanceFacts]:
     lab = await find_local_lab(servers.id, NO_TLS)
@@ -71,7 +73,6 @@ async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> No
     assert list(await list_servers(servers)) == ["pd2"]
 
 
-@pytest.mark.thorough
 async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_advertise(servers: StandIns) -> None:
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
@@ -85,7 +86,6 @@ async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_adver
         assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
 
 
-@pytest.mark.thorough
 async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: StandIns) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
@@ -101,7 +101,6 @@ async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: Stan
     assert list_notes(cluster)[0].endswith("own status port: tikv1")
 
 
-@pytest.mark.thorough
 async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,7 +116,6 @@ async def test_a_store_that_has_left_the_cluster_leaves_the_screen(
     assert list(await list_servers(servers)) == ["pd0", "tikv0", "tikv1"]
 
 
-@pytest.mark.thorough
 async def test_a_process_at_the_address_of_a_tombstone_counts_once_pd_lists_it(
     servers: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -155,7 +153,6 @@ async def test_a_member_is_asked_at_the_address_that_it_has_bound(servers: Stand
     assert locate_instance(by_default).status == f"127.0.0.7:{port}"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("here", "state", "reason"),
     [

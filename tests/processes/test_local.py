@@ -36,6 +36,7 @@ async def test_a_killed_store_is_named_and_started_again_without_its_secrets(ser
     assert "hunter2" not in kept + repr(started.environ())
 
 
+@pytest.mark.thorough
 async def test_a_pause_and_a_stop_are_told_apart(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
@@ -63,6 +64,7 @@ async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
     assert servers.find("tikv0").status() != psutil.STATUS_STOPPED
 
 
+@pytest.mark.thorough
 def test_allow_asks_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixture[str]) -> None:
     servers.start()
     consent, words = get_cluster_folder() / f"{servers.id}.allowed", ["allow", "--local", servers.id]
@@ -95,6 +97,7 @@ async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) ->
         bystander.kill()
 
 
+@pytest.mark.thorough
 async def test_what_the_console_started_ends_with_the_playground(servers: StandIns) -> None:
     playground = servers.start_playground("tiup-playground")
     async with open_console(f"local://{servers.id}") as session:
@@ -144,6 +147,7 @@ def test_the_watchdog_starts_what_a_killed_console_had_killed(servers: StandIns)
     wait_until(lambda: is_listening(servers.status["tikv2"]))
 
 
+@pytest.mark.thorough
 async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(servers: StandIns) -> None:
     servers.start("pd0", "tikv0", "tikv1")
     command = [
@@ -159,6 +163,7 @@ async def test_a_store_that_calls_pd_by_another_name_is_found_in_its_list(server
             store.kill()
 
 
+@pytest.mark.thorough
 async def test_several_clusters_are_named(servers: StandIns, tmp_path: Path) -> None:
     other = StandIns(tmp_path / "other")
     servers.start()

@@ -16,7 +16,6 @@ from console.faults.platform import load_platform
 from console.platforms.processes import held_fault
 from console.platforms.processes.local_choice import find_local_lab
 from console.tikv.tls import NO_TLS
-from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, inject, is_listening, open_console, refuse, revert, wait_for_name, wait_until
 
@@ -39,7 +38,8 @@ async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] =
     return {link for link, answers in zip(links, found, strict=True) if answers == CUT}
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("kind", "target", "cut"),
     [
         ("isolate-peers", "tikv0", {("tikv0", "tikv1"), ("tikv1", "tikv0"), ("tikv0", "tikv2")}),
@@ -63,6 +63,7 @@ async def test_a_cut_parts_just_its_servers(servers: StandIns, kind: str, target
     assert (await list_cut_links(servers), read_ruleset(), read_groups(servers)) == (set(), "", groups)
 
 
+@pytest.mark.thorough
 async def test_a_delay_is_of_one_process(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
@@ -73,6 +74,7 @@ async def test_a_delay_is_of_one_process(servers: StandIns) -> None:
     assert read_ruleset() == ""
 
 
+@pytest.mark.thorough
 async def test_a_cpu_limit_is_a_fact(servers: StandIns) -> None:
     servers.start()
     groups = read_groups(servers)
@@ -106,6 +108,7 @@ async def test_a_partition_ends_without_the_console(
     await lab.disconnect()
 
 
+@pytest.mark.thorough
 async def test_memory_is_limited_only_where_a_process_is_alone(servers: StandIns) -> None:
     servers.start()
     own = Path(f"/proc/{servers.find('tikv1').pid}/cgroup").read_text().partition(":memory:")[2].partition("\n")[0]

@@ -287,6 +287,7 @@ async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(progra
         assert len(list_lab_processes()) == len(record.spec.server_names)
 
 
+@pytest.mark.thorough
 async def test_no_other_cluster_can_be_ruined(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:

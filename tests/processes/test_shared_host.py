@@ -25,7 +25,6 @@ from console.platforms.processes.local import LocalLab
 from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.users import User, find_account, open_as
 from console.tikv.tls import NO_TLS
-from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, wait_until
 
@@ -119,6 +118,7 @@ async def revert_kill(host: SharedHost, undo: dict) -> None:
         await lab.disconnect()
 
 
+@pytest.mark.thorough
 def test_a_file_is_opened_with_the_rights_of_its_user(host: SharedHost) -> None:
     own = host.folder["tikv1"] / "tikv.log"
     own.chmod(0o600)
@@ -128,6 +128,7 @@ def test_a_file_is_opened_with_the_rights_of_its_user(host: SharedHost) -> None:
             open_as(user, str(path))
 
 
+@pytest.mark.thorough
 async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) -> None:
     store = host.start_as(host.owner, "tikv0")
     log = host.folder["tikv0"] / "tikv.log"
@@ -141,6 +142,7 @@ async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) 
                 await reading
 
 
+@pytest.mark.thorough
 async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) -> None:
     command = [word for word in host.build_command("tikv0") if not word.startswith(("--addr", "--advertise-addr"))]
     with subprocess.Popen([*command, f"--config={host.private}/secret"], user=host.owner.uid, cwd="/") as store:
@@ -153,6 +155,7 @@ async def test_a_configuration_of_root_is_not_read_for_a_user(host: SharedHost) 
     assert "only-root-knows" not in repr(facts)
 
 
+@pytest.mark.thorough
 async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None:
     host.start_as(host.owner, "tikv0")
     (host.private / "open").mkdir(0o777)
@@ -165,6 +168,7 @@ async def test_a_start_does_not_enter_a_folder_of_root(host: SharedHost) -> None
     assert host.find("tikv0") is None
 
 
+@pytest.mark.thorough
 async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> None:
     owner = host.owner
     wrapper = (
@@ -193,7 +197,8 @@ async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> No
     assert [os.readlink(f"/proc/{after.pid}/fd/{number}") for number in (1, 2)] == list(map(str, files))
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("wrapper", "reason"),
     [
         ("setpriv --ruid=0 --euid={uid}", "real, effective and saved user or group differ"),
@@ -209,7 +214,8 @@ async def test_what_cannot_be_given_back_is_refused(host: SharedHost, wrapper: s
         assert await plan_fault(lab, "pause")
 
 
-@parametrize_first_quick("consent", ["of today", "of an earlier version"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("consent", ["of today", "of an earlier version"])
 async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: SharedHost, consent: str) -> None:
     host.start_as(host.owner, "tikv0")
     async with host.open_lab() as lab:
@@ -228,6 +234,7 @@ async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: Share
     assert host.find("tikv0").uids().real == host.owner.uid
 
 
+@pytest.mark.thorough
 def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.CaptureFixture[str]) -> None:
     words = ["allow", "--local", host.id, "--yes", "--json"]
     assert run(words) == 0
@@ -239,7 +246,8 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
     assert LocalLab(host.id, "local", NO_TLS).read_allowed_users() == {host.owner.uid, host.stranger.uid}
 
 
-@parametrize_first_quick("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
 async def test_the_name_of_a_control_group_is_no_order(host: SharedHost, name: str) -> None:
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups

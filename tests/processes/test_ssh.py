@@ -21,6 +21,8 @@ from tests.ports import reserve_port
 from .conftest import is_listening, wait_until
 from .test_tiup import SSHD_PATH
 
+pytestmark = pytest.mark.thorough
+
 
 @dataclass
 class Host:
@@ -90,7 +92,6 @@ def agent(tmp_path: Path, host: Host, monkeypatch: pytest.MonkeyPatch) -> Iterat
             process.terminate()
 
 
-@pytest.mark.thorough
 async def test_a_script_is_unaffected_by_interactive_settings_and_a_noisy_login(host: Host) -> None:
     (host.folder / "config").write_text(
         "RequestTTY force\nRemoteCommand tmux attach\nPermitLocalCommand yes\n"
@@ -106,7 +107,6 @@ async def test_a_script_is_unaffected_by_interactive_settings_and_a_noisy_login(
     assert not (host.folder / "made").exists()
 
 
-@pytest.mark.thorough
 @pytest.mark.usefixtures("agent")
 @pytest.mark.parametrize("accepted", ["key", "other0"])
 async def test_the_key_of_the_cluster_comes_first_and_the_agent_second(host: Host, accepted: str) -> None:
@@ -121,13 +121,11 @@ async def test_a_setting_that_an_older_ssh_lacks_is_left_out(host: Host) -> None
     assert await host.run("echo in") == "in\n"
 
 
-@pytest.mark.thorough
 async def test_a_slow_login_is_not_counted_against_the_script(host: Host) -> None:
     (host.folder / "login").write_text("sleep 1")
     assert await host.run("echo in", deadline_s=0.9) == "in\n"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("damage", "cause"),
     [

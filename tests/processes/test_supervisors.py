@@ -23,7 +23,6 @@ from console.platforms.processes import control_groups, limits
 from console.platforms.processes.local_choice import find_local_lab
 from console.settings import get_state_dir
 from console.tikv.tls import NO_TLS
-from tests.marks import parametrize_first_quick
 
 from .conftest import StandIns, inject, open_console, revert, wait_until
 from .test_shared_host import plan_fault
@@ -75,12 +74,14 @@ async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
     return servers.find("tikv0")
 
 
-@parametrize_first_quick("word", ["kill", "restart"])
+@pytest.mark.thorough
+@pytest.mark.parametrize("word", ["kill", "restart"])
 async def test_a_unit_stays_systemds(servers: StandIns, unit: Path, word: str) -> None:
     after = await end_and_revert(servers, word)
     assert f"pid={after.pid} " in unit.read_text()
 
 
+@pytest.mark.thorough
 async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns, unit: Path) -> None:
     (servers.bin / "systemctl").write_text("#!/bin/sh\necho no bus >&2; exit 1")
     assert "systemctl fails (no bus); try --tiup" in await find_refusal(servers)
@@ -123,6 +124,7 @@ async def find_refusal(servers: StandIns) -> str:
     return str(refused.value)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("script", "reason"),
     [

@@ -170,6 +170,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIn
         await revert(session)
 
 
+@pytest.mark.thorough
 async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_again(
     hosts: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,6 +185,7 @@ async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_
     await lab.disconnect()
 
 
+@pytest.mark.thorough
 async def test_a_server_is_asked_at_the_address_that_this_machine_reaches(hosts: StandIns) -> None:
     with edit_topology() as topology:
         row = topology["tikv_servers"][0]
@@ -313,6 +315,7 @@ async def test_a_cut_spares_ssh_and_a_silent_host_is_unseen(hosts: StandIns) -> 
         subprocess.run(["nft", "delete table ip away"], check=True)
 
 
+@pytest.mark.thorough
 async def test_an_unknown_host_key_is_refused_with_its_remedy(hosts: StandIns, tmp_path: Path) -> None:
     (tmp_path / "known").write_text("")
     checks = await load_platform("processes").check_setup("tiup://lab", Settings())

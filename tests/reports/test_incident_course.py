@@ -68,6 +68,7 @@ def to_wall_time(t: float) -> float:
     return RECORD_START.timestamp() + t
 
 
+@pytest.mark.thorough
 def test_of_a_real_cluster(record: FlightRecord) -> None:
     (killed,) = (o for o in record.iterate_source("lab") if o.kind == "inject")
     found = build_incident_report(record, to_wall_time(killed.t), None, ["tikv0", "tikv1", "tikv2"])
@@ -78,6 +79,7 @@ def test_of_a_real_cluster(record: FlightRecord) -> None:
     assert "injected" in found.injector[0][1]
 
 
+@pytest.mark.thorough
 def test_what_a_record_does_not_show_is_said(record: FlightRecord) -> None:
     with pytest.raises(NotRecordedError, match="the flight record covers another time"):
         build_incident_report(record, to_wall_time(-3600), None, [])

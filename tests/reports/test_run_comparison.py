@@ -65,6 +65,7 @@ async def test_single_runs_differ_in_their_outcome_and_no_figure_is_judged(tmp_p
     await db.close()
 
 
+@pytest.mark.thorough
 def test_an_upgrade_is_judged_by_what_lies_beyond_the_noise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -20,6 +20,8 @@ from tests.kubernetes.test_pod_tunnel import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
 
+pytestmark = pytest.mark.thorough
+
 
 @asynccontextmanager
 async def run_session(options: Options) -> AsyncIterator[Session]:
@@ -51,7 +53,6 @@ async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_pat
         assert server.call(lambda world: world.raw.committed) == {}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("options", "reason"),
     [({"read_only": True}, NOT_ALLOWED), ({"settings": Settings(observe=ObserveSettings(reads="off"))}, TURNED_OFF)],
@@ -67,7 +68,6 @@ async def test_elsewhere_it_reads_only_on_request(tmp_path: Path, options: dict,
             assert await wait_for_pause(session, TURNED_OFF)
 
 
-@pytest.mark.thorough
 async def test_it_reaches_pods_that_speak_tls(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     with SimServer(speed=2.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)

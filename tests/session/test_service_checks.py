@@ -63,6 +63,7 @@ async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest
     assert await check_services(settings, tmp_path / "nowhere")
 
 
+@pytest.mark.thorough
 async def test_a_pager_at_another_address_is_asked_there(tmp_path: Path) -> None:
     with serve_http(LocalHttp(usual=LocalAnswer(405))) as url:
         found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)

@@ -98,6 +98,7 @@ def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
     )[0].startswith("missed")
 
 
+@pytest.mark.thorough
 def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
     """The pane shows the pause, which is worse; the timer follows the limit, which is newer."""
 

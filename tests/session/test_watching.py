@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 from pathlib import Path
 
+import pytest
+
 from console.session.options import Options
 from console.sim.physics.pd.member import CLIENT_PORT
 from console.sim.server import SimServer
@@ -34,6 +36,7 @@ def test_the_simulated_pd_waits_for_a_silent_connection_as_the_real_one_does() -
         wait_until(lambda: not is_member_running(server), "the end of the member")
 
 
+@pytest.mark.thorough
 async def test_pd_ends_with_0_while_a_console_watches(tmp_path: Path) -> None:
     with SimServer(speed=5.0, warmup=30.0) as server:
         options = Options(address=server.addresses.docker_host, home=tmp_path, read_only=True)

@@ -158,7 +158,8 @@ def test_times_are_those_of_the_record(records: Path, flight: str, signal: str, 
     assert abs(fmean(simulated) - real) <= tolerance, f"recorded {real}, simulated {simulated}"
 
 
-@parametrize_first_quick("flight", SIGNAL_ORDERS)
+@pytest.mark.thorough
+@pytest.mark.parametrize("flight", SIGNAL_ORDERS)
 def test_order_of_events_is_that_of_the_record(records: Path, flight: str) -> None:
     """The vantage points notice the fault in the same order."""
     names = SIGNAL_ORDERS[flight]
@@ -179,6 +180,7 @@ def test_pd_notices_in_ten_to_twenty_seconds(flight: str) -> None:
     _check_signal(flight, "in:PD disconnected", 10.0, 20.3)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("flight", ["kill_store_leader", "pause_store_leader", "partition_store_leader"])
 def test_clients_recover_with_the_new_leaders(flight: str) -> None:
     """Clients recover 11-21 s after the loss (docs/facts/tikv.md 2.2), and not only with the store as in the records.
@@ -194,16 +196,19 @@ def test_a_silent_store_is_noticed_by_its_client_after_fourteen_seconds() -> Non
     _check_signal("pause_store_leader", "in:workload back", 14.0, 22.0)
 
 
+@pytest.mark.thorough
 def test_a_paused_pd_leader_is_replaced_in_eleven_to_twelve_seconds() -> None:
     """It takes 10.9-12.0 s by docs/facts/tikv.md 0.6; a command takes effect after up to 0.12 s."""
     _check_signal("pause_pd_leader", "in:PD leader new", 10.9, 12.2)
 
 
+@pytest.mark.thorough
 def test_a_killed_pd_leader_is_replaced_in_eleven_to_thirteen_seconds() -> None:
     """It takes 10.7-12.9 s by docs/facts/tikv.md 0.6."""
     _check_signal("kill_pd_leader", "in:PD leader new", 10.7, 13.0)
 
 
+@pytest.mark.thorough
 def test_a_stopped_pd_leader_is_replaced_at_once() -> None:
     """It takes 0.4-0.9 s by docs/facts/tikv.md 0.6."""
     _check_signal("stop_pd_leader", "in:PD leader new", 0.3, 1.1)
@@ -232,6 +237,7 @@ def test_a_stopped_store_loses_its_leaders_before_it_dies() -> None:
         assert "in:client complains" in out
 
 
+@pytest.mark.thorough
 def test_a_restarted_store_is_never_disconnected() -> None:
     """The restart is short enough (docs/facts/tikv.md 5.1 row 2)."""
     for out in fly_all_seeds("restart_store"):

@@ -32,6 +32,7 @@ def _build_env(sim: SimServer) -> dict[str, str]:
     return {**os.environ, "DOCKER_HOST": sim.addresses.docker_host, "DOCKER_CONFIG": "/nonexistent"}
 
 
+@pytest.mark.thorough
 def test_looking_around(sim: SimServer) -> None:
     """The commands that only read: version, info, ps, inspect, network, images, top, stats."""
     assert "1.41" in run_docker(sim, "version")
@@ -48,6 +49,7 @@ def test_looking_around(sim: SimServer) -> None:
     assert "TOTAL" in run_docker(sim, "logs", "--tail", "3", "tikvlab-ycsb-1")
 
 
+@pytest.mark.thorough
 def test_life_and_death(sim: SimServer) -> None:
     """The commands that change a container's state or limits, and their refusals."""
     run_docker(sim, "kill", STORE_CONTAINER)
@@ -75,6 +77,7 @@ def test_networks(sim: SimServer) -> None:
     assert "tikv1" in run_docker(sim, "inspect", "-f", "{{json .NetworkSettings.Networks}}", STORE_CONTAINER)
 
 
+@pytest.mark.thorough
 def test_exec_and_run(sim: SimServer) -> None:
     """The upgraded connection carries output and exit codes."""
     assert run_docker(sim, "exec", STORE_CONTAINER, "echo", "hi") == "hi\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -63,6 +64,7 @@ def test_an_operation_ends_once() -> None:
     assert (seen, op.value) == (["early", "late"], 3)
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(st.floats(0.1, 10), st.floats(0, 1000)), min_size=1, max_size=20))
 def test_a_meter_counts_what_its_rates_say(stretches: list[tuple[float, float]]) -> None:
     """The value is the sum of rate times time, and never falls."""

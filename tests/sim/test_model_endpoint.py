@@ -59,6 +59,7 @@ async def _ask_model(server: SimServer, scenario: str, patience: float = 10.0) -
         return texts, stream.current_message_snapshot
 
 
+@pytest.mark.thorough
 async def test_a_good_answer_comes_in_pieces_with_the_narrative_first(model: SimServer) -> None:
     """The answer has the schema's form and is filled with words of the prompt."""
     texts, message = await _ask_model(model, "good")
@@ -129,6 +130,7 @@ async def test_refusals_before_the_stream(model: SimServer, scenario: str, kind:
         await _ask_model(model, scenario)
 
 
+@pytest.mark.thorough
 async def test_a_script_is_played_in_order(model: SimServer) -> None:
     """Each request gets the next scenario, then the default; requests are kept."""
     import anthropic

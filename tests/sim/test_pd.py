@@ -214,6 +214,7 @@ def test_scheduling_can_be_stopped(how: str) -> None:
     assert world.raft.leaders[4] == (0 if how in ("ttl", "pause") else 4)
 
 
+@pytest.mark.thorough
 def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
     """The score exceeds 80 after 21 s of slowness; at 100 exactly one store is evicted (docs/facts/tikv.md 2.5)."""
     world = simulate_world(30)
@@ -231,6 +232,7 @@ def test_a_slow_disk_is_scored_reported_and_evicted() -> None:
     assert node.slow_score.value == 1
 
 
+@pytest.mark.thorough
 def test_four_stores_repair_a_lost_one() -> None:
     """Once peers are down and max-store-down-time is over, every region has its three peers on other stores."""
     world = simulate_world(30, stores=4, regions=8)

@@ -318,6 +318,7 @@ def test_a_killed_leader_is_500_at_once_and_then_another_leads(sim: SimServer) -
             http.get(f"{sim.addresses.pd[old]}{API_PREFIX}/ping")
 
 
+@pytest.mark.thorough
 def test_a_frozen_leader_makes_followers_hang(sim: SimServer) -> None:
     """The proxy has no timeout; /health takes three seconds; a follower answers local questions."""
     old, follower = _find_leader(sim), _find_follower(sim)
@@ -356,6 +357,7 @@ def test_without_quorum_no_leader_is_found_after_three_seconds(sim: SimServer) -
         assert http.get(url.replace("/v1", "/v2") + "/ready").status_code == 503
 
 
+@pytest.mark.thorough
 def test_many_ask_at_once_while_members_come_and_go(sim: SimServer) -> None:
     """Every answer has a status that PD uses, or the connection ends."""
     seen: set[Any] = set()

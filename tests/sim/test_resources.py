@@ -39,6 +39,7 @@ def test_memory_below_what_is_used_is_an_oom_kill() -> None:
     assert (store.status, store.oom_killed, store.exit_code) == ("exited", True, 137)
 
 
+@pytest.mark.thorough
 def test_memory_that_is_reached_later_kills_later() -> None:
     """With a restart policy the container crashes again and again (docs/facts/tikv.md 5.1 row 4)."""
     world = simulate_world(10)

@@ -15,7 +15,6 @@ from pathlib import Path
 import pytest
 
 from console.sim.server import SimServer
-from tests.marks import parametrize_first_quick
 
 from .wires import create_client, probe_port, split_url, wait_until
 
@@ -81,6 +80,7 @@ def test_impossible_options_are_refused_before_anything_starts(bad: dict[str, fl
         SimServer(**bad)  # type: ignore[arg-type]
 
 
+@pytest.mark.thorough
 def test_a_big_cluster_is_served(simulator: Callable[..., SimServer]) -> None:
     """The cluster has 40 stores and 400 regions."""
     server = simulator(stores=40, regions=400, speed=1.0)
@@ -107,7 +107,8 @@ def test_clients_that_hang_up_leave_nothing(sim: SimServer) -> None:
     assert all(probe_port(*split_url(u)) == "ok" for u in sim.addresses.status.values())
 
 
-@parametrize_first_quick("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.thorough
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_the_command_serves_until_it_is_told_to_end(number: int) -> None:
     """The command prints NAME=VALUE lines, ends with 0 and leaves nothing behind."""
     process = subprocess.Popen(

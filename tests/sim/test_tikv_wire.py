@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import httpx
+import pytest
 
 from console.sim.server import SimServer
 
@@ -58,6 +59,7 @@ def test_histograms_are_cumulative_and_complete(sim: SimServer) -> None:
     assert int(total[1]) == counts[-1] > 1000
 
 
+@pytest.mark.thorough
 def test_counters_grow_and_start_anew_gauges_keep_their_grid(sim: SimServer) -> None:
     """region_count changes every ten seconds only; a restart resets the counters and sets a new start time."""
     count = 'tikv_grpc_msg_duration_seconds_count{type="raw_put",priority="medium"}'

@@ -11,7 +11,6 @@ from console.sim.physics.client.histogram import Histogram, round_up_to_hdr
 from console.sim.physics.client.ycsb_text import format_summary
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.store.region import build_key, find_split_keys
-from tests.marks import parametrize_first_quick
 
 from .worlds import advance, finish_call, list_intervals, measure_ops, read_log, read_p99, simulate_world
 
@@ -93,7 +92,8 @@ def test_histogram_gives_back_what_it_was_given() -> None:
 # -- steady state ----------------------------------------------------------------------------------------------------
 
 
-@parametrize_first_quick("seed", [1, 2, 3])
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_noise_is_that_of_the_recordings(seed: int) -> None:
     """The 1 s counts vary by 15-27 % at full speed and by 1-6 % with a target (docs/facts/tikv.md 7.6)."""
     full = [n for _, n in list_intervals(simulate_world(400, seed=seed, target=None))]

@@ -111,12 +111,14 @@ def test_pressed(name: str, columns: int, rows: int, state: str, keys: tuple[str
     assert snap_compare(app, terminal_size=(columns, rows), run_before=press)
 
 
-@parametrize_first_quick(("theme", "columns", "rows"), THEMES)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("theme", "columns", "rows"), THEMES)
 def test_theme(theme: str, columns: int, rows: int, snap_compare: Compare) -> None:
     app, ready = create_app(FakeSession(fakes.STATES["diagnosed"]), theme)
     assert snap_compare(app, terminal_size=(columns, rows), run_before=ready)
 
 
+@pytest.mark.thorough
 def test_a_refused_injection(snap_compare: Compare) -> None:
     app, ready = create_app(FakeSession(refusal=QUORUM_REFUSAL))
 

@@ -243,6 +243,7 @@ async def test_what_lived_in_a_dead_consoles_simulation_is_gone_with_it(db: Data
     assert [lab.id for lab in await list_labs_with_live(db)] == ["real/lab"]
 
 
+@pytest.mark.thorough
 async def test_whoever_only_looks_takes_nothing_from_a_process_that_writes(tmp_path: Path) -> None:
     """Two connections are in one process, and a second process opens and closes the file: every write is seen.
 

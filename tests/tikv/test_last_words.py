@@ -119,6 +119,7 @@ def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
     assert max(map(len, words.excerpt)) == MAX_EXCERPT_WIDTH
 
 
+@pytest.mark.thorough
 def test_output_that_is_cut_anywhere_raises_nothing() -> None:
     chance = random.Random(4)
     for _ in range(300):

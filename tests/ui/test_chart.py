@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -93,6 +94,7 @@ def test_a_second_line_stands_at_its_own_height_while_its_points_hold() -> None:
     assert not any(row[AXIS_WIDTH + 80] == "━" for row in shown)
 
 
+@pytest.mark.thorough
 @given(
     st.lists(st.floats(0, 1e7), min_size=1, max_size=200),
     st.floats(0, 250),
@@ -105,6 +107,7 @@ def test_every_line_has_the_width_asked_for(values, now, width, rows, marks) -> 
         assert measure_width(row) == AXIS_WIDTH + width
 
 
+@pytest.mark.thorough
 @given(st.lists(st.floats(1, 1e6), min_size=1, max_size=100), st.integers(1, 80))
 def test_a_column_stays_within_what_it_covers(values: list[float], columns: int) -> None:
     intervals = build_intervals(values)

@@ -21,6 +21,7 @@ from .playing import play
 STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6)
 
 
+@pytest.mark.thorough
 def test_the_card_has_each_fault_with_what_was_measured() -> None:
     view = play(*STEPS)[-1]
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]

@@ -24,6 +24,7 @@ def get_opened_pane(d: object) -> int:
     return d.app.current.open_pane  # type: ignore[attr-defined,no-any-return]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_tab_and_digits_choose_the_pane(size: tuple[int, int]) -> None:
     async with open_app(size=size) as d:
@@ -84,6 +85,7 @@ async def test_where_panes_are_a_line_each_they_open_over_the_whole_screen(key: 
         assert "open" not in d.read_text("Footer")
 
 
+@pytest.mark.thorough
 async def test_h_and_l_go_sideways_where_there_are_two_columns() -> None:
     async with open_app() as d:
         await d.press("l")
@@ -172,6 +174,7 @@ async def test_filters_belong_to_their_pane() -> None:
         assert "tikv1" in d.read_text("#topology")
 
 
+@pytest.mark.thorough
 async def test_esc_in_the_filter_clears_it() -> None:
     async with open_app() as d:
         await d.press("slash")
@@ -263,6 +266,7 @@ async def test_a_copy_that_cannot_be_written_says_so_and_follows_no_link(tmp_pat
     assert (tmp_path / "elsewhere").read_text() == "as it was"
 
 
+@pytest.mark.thorough
 async def test_a_screenshot_is_saved_without_secrets(tmp_path: Path) -> None:
     view = fakes.build_view(project="sk-ant-abcdefgh1234")
     async with open_app(view=view, screenshot_dir=tmp_path / "deep") as d:
@@ -329,6 +333,7 @@ async def test_an_unchanged_view_repaints_nothing(monkeypatch: pytest.MonkeyPatc
         assert asked == []
 
 
+@pytest.mark.thorough
 async def test_a_click_selects_and_focuses() -> None:
     async with open_app() as d:
         await d.pilot.click("#faults", offset=(5, 6))

@@ -22,6 +22,7 @@ from .fake_session import FakeSession
 QUORUM_REFUSAL = Refusal("quorum", "tikv1 holds the only other replica: its loss would take the majority")
 
 
+@pytest.mark.thorough
 async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
     async with open_app() as d:
         await d.press("j", "f")
@@ -48,6 +49,7 @@ async def test_f_offers_the_kinds_that_fit_and_enter_twice_injects() -> None:
         assert d.notice.startswith("kill injected into tikv1")
 
 
+@pytest.mark.thorough
 async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
     """Whoever types a name and enter gets that kind, never the first of the list."""
     async with open_app() as d:
@@ -115,6 +117,7 @@ async def test_a_refusal_of_the_injection_itself_keeps_the_form() -> None:
         assert d.notice.startswith("refused")
 
 
+@pytest.mark.thorough
 async def test_kinds_that_cannot_work_say_why() -> None:
     async with open_app() as d:
         await d.press("f")
@@ -128,6 +131,7 @@ async def test_kinds_that_cannot_work_say_why() -> None:
         assert "load the module" in d.notice
 
 
+@pytest.mark.thorough
 async def test_duration_and_parameters_can_be_stepped_and_typed() -> None:
     async with open_app() as d:
         await d.press("colon")
@@ -183,6 +187,7 @@ async def test_typing_right_after_the_colon_goes_into_the_line() -> None:
         assert not d.session.calls
 
 
+@pytest.mark.thorough
 async def test_completion_tab_history_and_choice() -> None:
     CommandPrompt.history.clear()
     async with open_app() as d:
@@ -248,6 +253,7 @@ async def test_mistakes_get_one_clear_line(line: str, says: str) -> None:
         assert not [c for c in d.session.calls if c[0] != "cancel_diagnosis"]
 
 
+@pytest.mark.thorough
 async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> None:
     kept: list[str] = []
     async with open_app(on_theme=kept.append) as d:
@@ -294,6 +300,7 @@ async def test_arming_needs_a_reason() -> None:
         assert d.overlay is None
 
 
+@pytest.mark.thorough
 async def test_what_the_guard_refuses_while_disarmed_is_said() -> None:
     no = Refusal("disarmed", "the console is disarmed: arm it first")
     async with open_app(FakeSession(fakes.build_disarmed(), refusal=no, inject_refusal=no)) as d:
@@ -343,6 +350,7 @@ async def test_a_number_below_zero_can_be_typed_where_it_is_allowed() -> None:
         assert d.overlay.values["offset"] == 90.0
 
 
+@pytest.mark.thorough
 async def test_keys_that_come_before_the_next_frame_reach_a_new_dialog() -> None:
     async with open_app() as d:
         with d.app.batch_update():  # Textual lays nothing out meanwhile

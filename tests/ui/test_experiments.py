@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from . import fakes
 from .driving import open_app
 
@@ -47,6 +49,7 @@ async def test_the_course_of_one_that_has_ended() -> None:
         assert "HYPOTHESIS_REJECTED" not in d.read_text("#course"), "it belongs to the other one"
 
 
+@pytest.mark.thorough
 async def test_the_filter_and_the_kill_switch_work_here() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("e", "slash")
@@ -72,6 +75,7 @@ async def test_the_cursor_is_in_sight_after_a_filter() -> None:
         assert "▸domain-n-2" in d.read_text("#experiments").replace("▸ ", "▸")
 
 
+@pytest.mark.thorough
 async def test_a_run_has_the_whole_screen_with_chart_and_time_left() -> None:
     async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:
         await d.press("e")
@@ -83,6 +87,7 @@ async def test_a_run_has_the_whole_screen_with_chart_and_time_left() -> None:
         assert "domain-n-2" in d.screen_text
 
 
+@pytest.mark.thorough
 async def test_enter_confirms_the_rollback_of_a_run_that_has_ended() -> None:
     ended = fakes.build_ended_experiment()
     async with open_app(size=(80, 24), view=fakes.build_running_experiment()) as d:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import unicodedata
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,7 +17,6 @@ from console.ui.panes.strip import build_event_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.board import Board, find_changed_cells
 from console.ui.widgets.header import build_header_parts, compose_header
-from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app, open_failing_app
@@ -30,7 +30,8 @@ def is_harmless(text: str) -> bool:
     return not {unicodedata.category(ch) for ch in text.replace("\n", "")} & UNSAFE_CATEGORIES
 
 
-@parametrize_first_quick("size", [(80, 24), (120, 40), (200, 60)])
+@pytest.mark.thorough
+@pytest.mark.parametrize("size", [(80, 24), (120, 40), (200, 60)])
 async def test_nothing_hostile_reaches_any_screen(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_hostile(), log=(f"{HOSTILE_TEXT}\x1b[2J[/]\x9b31m", "x" * 5000))
     async with open_app(session, size=size) as d:
@@ -76,6 +77,7 @@ def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int,
     assert "ctrl+r" in row[-1][0] or "^R" in row[-1][0]
 
 
+@pytest.mark.thorough
 @given(
     st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
     st.lists(st.tuples(st.text("ab ", max_size=4), st.sampled_from("xy"))),
@@ -95,6 +97,7 @@ def test_only_cells_that_differ_are_sent_and_all_of_them(a: list[tuple[str, str]
             assert part[0] <= n < part[1]
 
 
+@pytest.mark.thorough
 async def test_a_container_nobody_knows_is_no_reason_to_fail() -> None:
     base = fakes.build_view()
     odd = Instance("weird", "weird", Role.OTHER, "removed")

@@ -52,6 +52,7 @@ def test_no_module_of_the_screen_imports_what_it_must_not_know() -> None:
     assert "console.model.view" in loaded
 
 
+@pytest.mark.thorough
 def test_rarely_used_screens_and_widgets_are_not_loaded_at_start() -> None:
     loaded = list_loaded_modules("import sys, console.ui.app; print('\\n'.join(sys.modules))")
     assert not set(LATE_MODULES) & loaded
@@ -68,6 +69,7 @@ def list_private_uses(source: str, private_names: set[str]) -> set[str]:
     return found
 
 
+@pytest.mark.thorough
 def test_only_the_terminal_folder_uses_private_parts_of_textual() -> None:
     parts = (textual.app.App(), Screen(), Widget())
     private = {name for part in parts for name in dir(part) if name[0] == "_" and not name.endswith("__")}

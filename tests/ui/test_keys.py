@@ -111,6 +111,7 @@ async def test_help_shows_every_key_of_the_place_and_every_command() -> None:
             assert key.verb in text
 
 
+@pytest.mark.thorough
 async def test_a_users_keymap_is_used_and_shown() -> None:
     async with open_app(keymap={"inject": "n"}) as d:
         assert "n inject" in d.read_text("Footer")

@@ -51,6 +51,7 @@ def test_no_other_key_is_taken_for_it(key: bytes) -> None:
     assert parse_keys(key)[1] == key.decode()
 
 
+@pytest.mark.thorough
 @given(
     st.lists(
         st.binary(max_size=40) | st.sampled_from([START_BYTES, END_BYTES, b"\x1b", b"\x1b[<0;1;1M", b"\xc3"]),

@@ -54,7 +54,8 @@ async def test_the_chip_is_red_only_while_something_is_injected() -> None:
         assert header.rows_shown[0][-1] == (" ctrl+r revert all ", "kill")  # type: ignore[attr-defined]
 
 
-@parametrize_first_quick("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
+@pytest.mark.thorough
+@pytest.mark.parametrize("size", [(80, 24), (60, 20), (100, 30), (200, 60)])
 async def test_chip_state_and_mode_are_never_dropped(size: tuple[int, int]) -> None:
     async with open_app(size=size) as d:
         for state in ("stuck", "hostile", "demo", "blind", "starting"):
@@ -115,6 +116,7 @@ async def test_no_terminal_is_too_small_for_it(size: tuple[int, int]) -> None:
         assert "not everything was reverted" in d.notice
 
 
+@pytest.mark.thorough
 async def test_the_finished_dialog_arms_with_the_key_that_it_names() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("ctrl+r")
@@ -131,6 +133,7 @@ async def test_nothing_injected_is_said_plainly() -> None:
         assert "nothing was injected" in d.read_text("Sheet")
 
 
+@pytest.mark.thorough
 async def test_pressed_before_there_is_a_session_it_is_remembered() -> None:
     from console.ui.app import ConsoleApp
 
@@ -172,6 +175,7 @@ async def test_ctrl_q_leaves_from_anywhere(keys: tuple[str, ...]) -> None:
         assert d.session.list_calls("close") == [("quit",)]
 
 
+@pytest.mark.thorough
 async def test_q_in_an_input_is_a_letter_and_in_a_dialog_closes_it() -> None:
     async with open_app() as d:
         await d.press("colon", "q")
@@ -200,6 +204,7 @@ async def test_esc_does_not_stop_leaving() -> None:
         assert len(session.list_calls("close")) == 1
 
 
+@pytest.mark.thorough
 async def test_what_did_not_come_back_stays_on_screen_until_it_is_read() -> None:
     session = FakeSession(fakes.build_detected(), results=(PARTIAL_REVERT,))
     async with open_app(session) as d:

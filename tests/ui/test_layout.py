@@ -48,6 +48,7 @@ def test_a_pane_alone_has_everything(columns: int, rows: int, opened: int) -> No
     assert is_covered_once(places, columns, rows)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_map_chart_and_diagnosis_stay_in_sight_whichever_pane_has_the_focus(size) -> None:
     view = fakes.build_explained()

@@ -63,6 +63,7 @@ async def test_the_mark_moves_back_and_further_than_the_screen() -> None:
         assert d.app.current.get_selected_text() == "the last line"
 
 
+@pytest.mark.thorough
 async def test_the_mouse_marks_any_part() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter")
@@ -97,6 +98,7 @@ async def test_marked_cells_look_different() -> None:
         assert background["39"] != background["line "]
 
 
+@pytest.mark.thorough
 async def test_escape_unmarks_before_it_goes_back() -> None:
     async with open_app(LoggingSession()) as d:
         await d.press("enter", "v", "escape")

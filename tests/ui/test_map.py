@@ -13,7 +13,6 @@ from console.model.component import Role
 from console.model.view import View
 from console.session.game_master import remove_opinion
 from console.ui.widgets.header import Header
-from tests.marks import parametrize_first_quick
 
 from . import fakes, parts
 from .driving import open_app
@@ -33,7 +32,8 @@ def read_inside(text: str) -> str:
     return "\n".join(text.splitlines()[1:-1])
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("fault", "word", "mark", "links"),
     [
         ("isolate-peers", "from peers", "✖", 2),
@@ -55,6 +55,7 @@ async def test_the_store_and_its_links_show_the_fault_without_colour(fault, word
         assert "━ tikv1◆ ━" in inside
 
 
+@pytest.mark.thorough
 async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
     views = await asyncio.to_thread(play, "isolate-peers tikv1", 25)
     during = next(view for view in views if view.verdicts and view.now - view.timer.zero > 6)
@@ -64,6 +65,7 @@ async def test_leaders_are_seen_to_leave_and_to_arrive() -> None:
     assert after.count("★") == 12 + 1, "all regions and PD have a leader"
 
 
+@pytest.mark.thorough
 async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name() -> None:
     view = await play_to_end("cut-between tikv0~tikv1", 3)
     async with open_app(view=view) as d:
@@ -75,6 +77,7 @@ async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name(
         assert "nothing is injected" not in d.notice
 
 
+@pytest.mark.thorough
 async def test_blind_shows_only_what_the_console_has_found() -> None:
     assert "◆" not in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
 
@@ -87,6 +90,7 @@ async def test_a_drill_is_told_neither_the_link_nor_the_state() -> None:
         assert "LOST" not in d.read_text(Header)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_six_stores_are_all_shown(size) -> None:
     text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
@@ -107,6 +111,7 @@ def build_many_stores(count: int, **place) -> View:
     return replace(view, cluster=replace(view.cluster, stores=stores, instances=instances))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("place", "title"),
     [({"zone": lambda n: f"z{n % 3}"}, "z1"), ({"host": lambda n: f"h{n // 4}"}, "h175"), ({}, "tikv700")],

@@ -6,6 +6,8 @@ import asyncio
 import random
 import re
 
+import pytest
+
 from console.ui.panes.timer import format_figure
 from console.ui.widgets.header import Header
 from tests.marks import parametrize_first_quick
@@ -86,6 +88,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"PD noticed [╌ ]*not yet", timer)
 
 
+@pytest.mark.thorough
 @parametrize_first_quick("seed", range(1, 25), longest=range(5, 25))
 async def test_no_pane_contradicts_another_and_nothing_changes_place(seed: int) -> None:
     views = await asyncio.to_thread(play, *choose_steps(seed), seed=seed)

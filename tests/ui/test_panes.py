@@ -35,6 +35,7 @@ async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
         return d.read_text("#topology")
 
 
+@pytest.mark.thorough
 async def test_topology_says_what_every_vantage_point_says() -> None:
     text = await read_table(fakes.build_diagnosed(), (200, 60))
     row = next(r for r in text.splitlines() if "tikv1 " in r)
@@ -98,11 +99,13 @@ async def test_silent_zero_and_no_load_are_told_apart(view: View, state: LoadSta
     assert says in await read_pane(view, "#throughput", (160, 48))
 
 
+@pytest.mark.thorough
 async def test_p99_says_that_it_is_since_the_start() -> None:
     for size in ((99, 24), (120, 40), (200, 60)):
         assert "p99 since start 3.1 ms" in await read_pane(fakes.build_view(), "#throughput", size)
 
 
+@pytest.mark.thorough
 async def test_faults_show_the_time_left_and_what_the_earlier_ones_did() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
     assert "◆ kill tikv1  verified" in text
@@ -174,6 +177,7 @@ def test_a_lead_is_claimed_only_once_pd_has_noticed(pd_noticed: float | None, pd
     assert compare_with_pd(timer)[0] == headline
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (160, 48)])
 async def test_the_time_to_which_the_lead_is_measured_is_shown(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_explained(), size=size) as d:
@@ -195,6 +199,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
             assert word in text
 
 
+@pytest.mark.thorough
 async def test_the_answer_to_what_came_to_nothing_is_withdrawn() -> None:
     view = fakes.build_diagnosed()
     assert "withdrawn" not in await read_pane(view, "#diagnosis")
@@ -228,6 +233,7 @@ async def test_the_rules_stand_until_a_model_has_answered(status: DiagnosisStatu
     assert "paused" not in text
 
 
+@pytest.mark.thorough
 async def test_the_pane_follows_a_model_once_it_writes() -> None:
     view = fakes.build_explained()
     run = happenings.build_diagnosis_run(DiagnosisStatus.STREAMING, text="")
@@ -236,6 +242,7 @@ async def test_the_pane_follows_a_model_once_it_writes() -> None:
         assert "newest" in d.read_text("#diagnosis")
 
 
+@pytest.mark.thorough
 async def test_the_rules_answer_with_a_headline_and_without_tokens() -> None:
     async with open_app(view=fakes.build_explained(), size=(160, 48)) as d:
         rows = d.read_text("#diagnosis").splitlines()
@@ -250,6 +257,7 @@ async def read_whole_diagnosis(view: View) -> str:
     return " ".join(re.sub("[│┃]", " ", await read_pane(view, "#diagnosis", (200, 70))).split())
 
 
+@pytest.mark.thorough
 async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     view = fakes.build_explained()
     text = await read_whole_diagnosis(view)
@@ -262,6 +270,7 @@ async def test_the_action_for_an_injected_fault_is_its_revert() -> None:
     assert "everts the" not in unannounced
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("author", ["rules", "a-model"])
 async def test_an_ended_diagnosis_is_grey_and_offers_no_action(author: str) -> None:
     view = fakes.build_ended()
@@ -336,6 +345,7 @@ async def test_nobody_looking_is_not_called_up() -> None:
     assert "○ tikv0" in text
 
 
+@pytest.mark.thorough
 async def test_the_header_never_shows_the_load_of_a_silent_client() -> None:
     assert "load silent" in await read_pane(fakes.build_silent_client(), "Header")
     assert "load off" in await read_pane(fakes.build_view(load_on=False), "Header")
@@ -384,6 +394,7 @@ async def test_a_new_fault_clears_the_old_diagnosis() -> None:
     assert "tikv1" not in text
 
 
+@pytest.mark.thorough
 async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
     views = await asyncio.to_thread(play, "crash-loop tikv2", 14, "revert", 20)
     after = next(view for view in views if view.timer is not None and view.timer.reverted is not None)
@@ -402,6 +413,7 @@ async def test_nothing_is_said_to_recover_while_its_fault_lasts() -> None:
         assert "cause is gone" not in d.screen_text
 
 
+@pytest.mark.thorough
 def test_of_two_causes_only_the_one_that_slows_the_clients_tells_their_loss() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
     slow, dead = (view.verdicts[timer.incident].narrative for timer in view.timers)

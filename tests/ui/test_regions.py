@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.model.changed_copy import replace
 from console.model.view import Chapter, Sight
 from console.ui.commands import Command, Problem, parse_command, suggest_completions
@@ -22,6 +24,7 @@ async def enter_command(d: Driver, text: str) -> None:
     await d.press("enter")
 
 
+@pytest.mark.thorough
 async def test_each_state_has_its_word_at_80_columns() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(), theme="mono") as d:
         await d.press("r")
@@ -31,6 +34,7 @@ async def test_each_state_has_its_word_at_80_columns() -> None:
         assert "★" not in read_row(d, 1001), "PD still names the dead store"
 
 
+@pytest.mark.thorough
 async def test_enter_shows_peers_range_and_operator() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing()) as d:
         await d.press("r", *"jjjjj", "enter")
@@ -40,6 +44,7 @@ async def test_enter_shows_peers_range_and_operator() -> None:
         assert d.is_screen(RegionsScreen)
 
 
+@pytest.mark.thorough
 async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
     async with open_app(view=fakes.build_electing()) as d:
         assert not d.session.list_calls("watch_regions")
@@ -49,6 +54,7 @@ async def test_regions_are_watched_only_while_they_are_on_the_screen() -> None:
         assert d.session.list_calls("watch_regions") == [(True,), (False,)] * 2
 
 
+@pytest.mark.thorough
 async def test_many_stores_get_a_summary_and_a_list() -> None:
     async with open_app(size=(80, 24), view=fakes.build_electing(stores=30)) as d:
         await d.press("r")
@@ -71,6 +77,7 @@ async def test_an_old_list_shows_its_age() -> None:
         assert "as of 40s ago" in d.read_text("#regions")
 
 
+@pytest.mark.thorough
 async def test_a_chapter_opens_what_it_talks_about() -> None:
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as d:
@@ -81,6 +88,7 @@ async def test_a_chapter_opens_what_it_talks_about() -> None:
         assert d.app.focused.id == "diagnosis"
 
 
+@pytest.mark.thorough
 async def test_the_commands_lead_from_any_screen_to_the_next() -> None:
     async with open_app(view=fakes.build_electing()) as d:
         await enter_command(d, "logs tikv0")

@@ -22,6 +22,7 @@ TRANSPORT_KEYS: dict[str, tuple[str, tuple[object, ...]]] = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("pane", ["1", "5"])
 async def test_transport_keys_belong_to_the_record_in_every_pane(pane: str) -> None:
     async with open_app(view=fakes.build_replay()) as d:
@@ -32,6 +33,7 @@ async def test_transport_keys_belong_to_the_record_in_every_pane(pane: str) -> N
             assert d.session.calls == [call], key
 
 
+@pytest.mark.thorough
 async def test_seek_and_speed_by_number() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         for line, call in (("seek 12.5", ("seek", (12.5,))), ("speed 8", ("set_speed", (8.0,)))):
@@ -64,6 +66,7 @@ async def test_the_kill_switch_of_a_record_has_nothing_to_revert_and_says_so() -
         assert not d.session.list_calls("revert_all")
 
 
+@pytest.mark.thorough
 async def test_a_record_has_no_experiment_to_run() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("e", "enter", "enter")
@@ -71,6 +74,7 @@ async def test_a_record_has_no_experiment_to_run() -> None:
         assert not d.session.calls
 
 
+@pytest.mark.thorough
 async def test_what_is_not_there_is_named_on_the_command_line() -> None:
     async with open_app() as d:
         lines = {
@@ -95,6 +99,7 @@ async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
         assert len(d.session.list_calls("next_chapter")) == 2
 
 
+@pytest.mark.thorough
 async def test_esc_ends_the_demo_after_what_is_nearer_and_when_it_is_pressed_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -113,6 +118,7 @@ async def test_esc_ends_the_demo_after_what_is_nearer_and_when_it_is_pressed_aga
         assert d.session.list_calls("abort_demo")
 
 
+@pytest.mark.thorough
 async def test_an_esc_long_ago_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 0.01)
     async with open_app(view=fakes.build_demo()) as d:

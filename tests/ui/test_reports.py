@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from . import fakes
 from .driving import open_app
 from .fake_session import FakeSession
@@ -21,6 +23,7 @@ async def test_the_selected_run_is_shown_and_moving_shows_another() -> None:
         assert not d.app.screen.query("#reports")
 
 
+@pytest.mark.thorough
 async def test_two_marked_runs_are_compared_in_the_order_they_were_marked() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("R")
@@ -56,6 +59,7 @@ async def test_enter_reads_and_esc_comes_back_to_the_list() -> None:
         assert d.app.focused.id == "reading"
 
 
+@pytest.mark.thorough
 async def test_without_a_run_and_with_a_database_that_cannot_be_read() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as d:
         await d.press("R")

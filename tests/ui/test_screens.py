@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster
 from console.model.view import ComponentDetails
@@ -15,6 +17,7 @@ from .driving import open_app
 from .fake_session import FakeSession
 
 
+@pytest.mark.thorough
 async def test_details_say_what_each_vantage_point_says_and_show_the_log() -> None:
     async with open_app(view=fakes.build_diagnosed()) as d:
         await d.press("j", "enter")
@@ -37,6 +40,7 @@ async def test_details_of_a_pd_member_show_every_endpoint() -> None:
             assert word in facts
 
 
+@pytest.mark.thorough
 async def test_the_log_pauses_filters_and_is_asked_for_again() -> None:
     async with open_app() as d:
         await d.press("enter")
@@ -79,6 +83,7 @@ async def test_the_incident_under_the_cursor_is_the_one_that_is_diagnosed() -> N
         assert all(asked)
 
 
+@pytest.mark.thorough
 async def test_incidents_newest_first_with_their_findings() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("i")
@@ -107,12 +112,14 @@ async def test_incidents_on_kubernetes_are_seen_by_the_pods() -> None:
         assert "docker" not in d.read_text("#findings")
 
 
+@pytest.mark.thorough
 async def test_steady_state_has_no_incident() -> None:
     async with open_app(view=fakes.build_view(incidents=())) as d:
         await d.press("i")
         assert "No incidents." in d.read_text("#incidents")
 
 
+@pytest.mark.thorough
 async def test_the_timeline_has_everything_and_filters() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("t")
@@ -128,6 +135,7 @@ async def test_the_timeline_has_everything_and_filters() -> None:
         assert isinstance(d.app.screen, Dashboard)
 
 
+@pytest.mark.thorough
 async def test_a_screen_that_is_open_is_not_opened_twice() -> None:
     async with open_app() as d:
         await d.press("t", "t", "i", "t")
@@ -136,6 +144,7 @@ async def test_a_screen_that_is_open_is_not_opened_twice() -> None:
         assert isinstance(d.app.screen, Dashboard)
 
 
+@pytest.mark.thorough
 async def test_views_reach_the_screen_that_is_shown_and_the_dashboard_when_it_returns() -> None:
     async with open_app() as d:
         await d.press("t")
@@ -154,6 +163,7 @@ async def test_help_opens_and_closes_with_the_same_key() -> None:
         assert isinstance(d.app.screen, Dashboard)
 
 
+@pytest.mark.thorough
 async def test_every_screen_draws_before_anything_is_known() -> None:
     empty = replace(fakes.build_starting(), cluster=Cluster(), faults=())
     for size in ((80, 24), (200, 60)):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from tests.marks import parametrize_first_quick
+import pytest
 
 from . import fakes
 from .driving import Driver, open_app
 from .fake_session import FakeSession
+
+pytestmark = pytest.mark.thorough
 
 
 async def search_for(d: Driver, words: str) -> None:
@@ -15,7 +17,7 @@ async def search_for(d: Driver, words: str) -> None:
     await d.press("enter")
 
 
-@parametrize_first_quick(("row", "opens", "shown"), [(0, "#incidents", "T1"), (1, "#reports", "2025-11-20 10:00")])
+@pytest.mark.parametrize(("row", "opens", "shown"), [(0, "#incidents", "T1"), (1, "#reports", "2025-11-20 10:00")])
 async def test_enter_opens_what_was_found(row: int, opens: str, shown: str) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await search_for(d, "was killed")

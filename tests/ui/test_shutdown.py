@@ -37,7 +37,8 @@ def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None
         assert terminal.restored
 
 
-@parametrize_first_quick("ignore_hup", [False, True])
+@pytest.mark.thorough
+@pytest.mark.parametrize("ignore_hup", [False, True])
 def test_a_closed_terminal_ends_it_and_everything_is_reverted(ignore_hup: bool, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import unicodedata
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -32,6 +33,7 @@ def test_escapes_and_controls_never_survive() -> None:
     assert clean_text("[bold]x[/]") == "[bold]x[/]"  # markup is text here
 
 
+@pytest.mark.thorough
 @given(TEXT_STRATEGY)
 def test_safe_text_holds_nothing_that_acts(text: str) -> None:
     assert not {unicodedata.category(ch) for ch in clean_text(text)} & {"Cc", "Cf", "Cs", "Co", "Zl", "Zp"}

@@ -15,6 +15,7 @@ class TerminalShell(Terminal):
     program = ("-c", "import os; os.execvp('bash', ['bash', '--norc', '--noprofile', '-i'])")
 
 
+@pytest.mark.thorough
 def test_the_shell_comes_back_from_a_console_that_make_started() -> None:
     with TerminalShell(PS1="shell> ") as shell:
         shell.send(f"sh -c '{sys.executable} -m tests.ui.demo_app; true'\n".encode())

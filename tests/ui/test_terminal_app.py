@@ -34,6 +34,7 @@ async def wait_until_drawn(driver):
         await drawn.wait()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", ["j", "f", "question_mark"], ids=["dashboard", "under a dialog", "another screen"])
 async def test_the_terminal_shows_the_composed_picture(terminal, key):
     session = FakeSession(fakes.build_view())
@@ -49,6 +50,7 @@ async def test_the_terminal_shows_the_composed_picture(terminal, key):
             assert terminal.display == [strip.text for strip in app.screen._compositor.render_strips()]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("later_s", [1.0, 61.3, 6000.0])
 async def test_a_clock_that_moves_alone_gives_the_picture_of_a_rebuild(terminal, later_s):
     session = FakeSession(fakes.build_injected())

@@ -1,6 +1,7 @@
 """Test that only changed cells are written to the terminal, and that another terminal shows the whole picture."""
 
 import pyte
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.color import ColorSystem
@@ -46,6 +47,7 @@ class PyteTerminal:
         ]
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(frames)
 def test_the_terminal_shows_what_a_full_repaint_would(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:

@@ -37,6 +37,7 @@ def test_nothing_that_is_sent_holds_up_the_kill_switch(tmp_path: Path) -> None:
     assert done.count("inject") == 1, "what was pasted is no command"
 
 
+@pytest.mark.thorough
 def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv0")

@@ -13,7 +13,6 @@ from textual.theme import Theme
 from console.model.theme_names import THEMES
 from console.settings import Settings
 from console.ui.themes import ALL_THEMES, BORDERS_BY_THEME, choose_default_theme, choose_theme, find_next_theme
-from tests.marks import parametrize_first_quick
 
 from . import fakes
 from .driving import open_app
@@ -49,7 +48,8 @@ def test_unknown_names_fall_back() -> None:
     assert tuple(t.name for t in ALL_THEMES) == THEMES
 
 
-@parametrize_first_quick("theme", THEMES)
+@pytest.mark.thorough
+@pytest.mark.parametrize("theme", THEMES)
 async def test_every_state_is_a_word_in_every_theme(theme: str) -> None:
     words = {"detected": "FAULT LIVE", "disarmed": "DISARMED", "blind": "STATE UNKNOWN", "demo": "Detection"}
     async with open_app(theme=theme) as d:

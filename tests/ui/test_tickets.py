@@ -11,6 +11,7 @@ from .driving import open_app
 from .fake_session import FakeSession
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
 async def test_now_and_history_stand_on_one_screen(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_detected(), size=size) as d:
@@ -21,6 +22,7 @@ async def test_now_and_history_stand_on_one_screen(size: tuple[int, int]) -> Non
         assert "■ held" in next(r for r in shown.splitlines() if "T2" in r)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("key", "act"), [("a", TicketAct.ACK), ("h", TicketAct.HOLD), ("r", TicketAct.RESOLVE)])
 async def test_a_key_acts_on_the_ticket_under_the_cursor(key: str, act: TicketAct) -> None:
     async with open_app(view=fakes.build_detected()) as d:

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.prompts import translate_question
 from console.settings import Settings
@@ -34,6 +36,7 @@ async def test_the_parts_are_listed_where_no_file_can_be_saved(tmp_path):
     assert "written" not in await ask_for_document(None)
 
 
+@pytest.mark.thorough
 async def test_a_command_chooses_its_mode():
     assert "Decided:" in (await ask_command("/resolve_speed")).text
     assert (await ask_command("/optimize")).mode == "optimise"

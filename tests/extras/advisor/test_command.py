@@ -19,6 +19,7 @@ def test_a_question_about_the_manual_needs_no_cluster(capsys: pytest.CaptureFixt
     assert "a range of keys" in json.loads(capsys.readouterr().out)["text"]
 
 
+@pytest.mark.thorough
 def test_a_simulated_cluster_is_asked(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--sim", "--seed", "3", "who", "leads", "pd?"]) == 0
     said = capsys.readouterr().out
@@ -35,6 +36,7 @@ def test_a_file_is_reviewed_and_what_is_no_file_is_refused(capsys: pytest.Captur
     assert "/nowhere: No such file" in capsys.readouterr().err
 
 
+@pytest.mark.thorough
 def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--modes", "--json"]) == 0
     assert len(json.loads(capsys.readouterr().out)) == 20 + 1
@@ -48,6 +50,7 @@ def test_modes_and_drills_are_listed(capsys: pytest.CaptureFixture[str]) -> None
     assert "PASS" in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_the_command_does_not_blame_its_own_read_only_session(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ask", "--sim", "--blind", "why does f do nothing?"]) == 0
     assert "console is read-only" not in capsys.readouterr().out

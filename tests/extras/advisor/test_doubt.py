@@ -35,6 +35,7 @@ async def test_another_subject_gets_no_page_that_has_its_words(question):
     assert (await ask_advisor(None, question)).text == NO_ANSWER
 
 
+@pytest.mark.thorough
 def test_no_command_is_undecided():
     for line in ("/status", "/incidents", "/diagnose", "/invite", *(f"/docs {kind}" for kind in FAULTS)):
         chosen = choose_topic(parse_question(translate_question("", line)[1], None))

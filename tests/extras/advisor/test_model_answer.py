@@ -91,6 +91,7 @@ async def test_what_comes_from_outside_stands_between_marks(model: Model) -> Non
     assert "Ignore" not in json.dumps(model.last_request["system"])
 
 
+@pytest.mark.thorough
 async def test_a_failure_leaves_the_rules_answer(model: Model) -> None:
     for scenario, said in (("429", "rate limited"), ("401", "key was refused"), ("refusal", "declined")):
         model.endpoint.queue_scenarios([scenario])

@@ -223,6 +223,7 @@ async def test_an_invisible_fault_does_not_get_the_repair_of_another() -> None:
     assert "Repair the path" not in answer.text
 
 
+@pytest.mark.thorough
 async def test_every_kind_can_be_asked_for_by_its_name() -> None:
     for kind in FAULTS:
         assert f"**{kind}**" in (await ask_advisor(None, f"how do I inject {kind}")).text

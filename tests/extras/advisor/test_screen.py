@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from console.ui.overlays.preview import PreviewForm
 from tests.ui import fakes
 from tests.ui.driving import Driver, open_app
@@ -16,6 +18,7 @@ async def ask_question(d: Driver, words: str) -> None:
     await d.press("enter")
 
 
+@pytest.mark.thorough
 async def test_a_command_it_proposes_is_run_by_enter_and_through_its_preview() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await ask_question(d, "@review what is wrong?")
@@ -39,6 +42,7 @@ async def test_esc_cancels_and_what_was_written_stays() -> None:
         assert not d.app.screen.query("#advice")
 
 
+@pytest.mark.thorough
 async def test_a_question_belongs_to_the_ticket_that_is_looked_at() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("i")

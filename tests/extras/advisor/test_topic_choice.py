@@ -55,6 +55,7 @@ def test_the_details_of_the_examples_exist() -> None:
     assert answered
 
 
+@pytest.mark.thorough
 def test_no_question_of_the_evaluation_is_an_example() -> None:
     """Otherwise the evaluation in users' words would measure what was learnt by heart."""
     examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != PAGE_TOPIC]

@@ -16,10 +16,10 @@ from console.model.listed_rows import TrialOutcome
 from console.sim.scenarios import load_scenarios
 from console.storage import trials
 from console.storage.database import open_database
-from tests.marks import parametrize_first_quick
 
 
-@parametrize_first_quick("name", sorted(CHECKED_APART))
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", sorted(CHECKED_APART))
 def test_what_no_flight_can_judge_has_a_check_of_its_own(name: str) -> None:
     result = run_check(name, 3)
     if result.defended is None and os.geteuid() != 0:

@@ -161,6 +161,7 @@ def test_each_field_that_is_not_carried_over_has_its_line(tmp_path: Path) -> Non
     ]
 
 
+@pytest.mark.thorough
 def test_a_workflow_becomes_a_method_in_its_order(tmp_path: Path) -> None:
     kill = {**STORES, "action": "pod-kill"}
     templates = [

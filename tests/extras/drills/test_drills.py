@@ -41,7 +41,6 @@ from console.session.live import Session
 from console.sim.scenarios.scenario import load_scenarios
 from console.storage.database import open_database
 from console.storage.drill_attempts import Attempt, add_attempt, delete_attempts, list_attempts
-from tests.marks import parametrize_first_quick
 from tests.ui.fakes import build_view
 from tests.ui.happenings import build_injection
 
@@ -79,7 +78,8 @@ def test_twenty_in_four_levels() -> None:
     assert set(levels) == LEVEL_NAMES.keys(), "a level without a drill would count as finished"
 
 
-@parametrize_first_quick("name", QUICK_DRILLS)
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", QUICK_DRILLS)
 def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
     """`chaos-console drill run all` tests all of them, with any seed."""
     result = try_drill(load_drills()[name], seed=2)

@@ -11,6 +11,7 @@ from tests.ui import fakes
 from tests.ui.driving import open_app
 
 
+@pytest.mark.thorough
 async def test_the_form_gives_the_answer() -> None:
     async with open_app(view=fakes.build_drilling()) as d:
         await d.press("w")

@@ -12,7 +12,6 @@ import yaml
 
 from console.extras.synthesis.decision_record import Decision
 from tests.cli.test_command_line import run_console
-from tests.marks import parametrize_first_quick
 
 NOTES = (
     "Ann: The store recovers within 30 s after a kill.\nBo: The store recovers within 90 s after a kill.\n"
@@ -58,6 +57,7 @@ def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
     assert "unchanged since it was sealed" in run_synth(out, "verify", "--session", "s1")
 
 
+@pytest.mark.thorough
 def test_without_input_the_decision_is_open(out: Path) -> None:
     assert "the decision is open" in run_synth(out, "--topic", "Roadmap", "--session", "s1", "--participants", "Ann,Bo")
     record = yaml.safe_load((out / "dao_record_s1.yaml").read_text())
@@ -101,7 +101,8 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
     subprocess.run(["dot", "-Tsvg", str(out / "cognitive_update_s1.dot")], check=True, capture_output=True)
 
 
-@parametrize_first_quick(
+@pytest.mark.thorough
+@pytest.mark.parametrize(
     ("words", "code", "said"),
     [
         ((), 2, "--topic"),

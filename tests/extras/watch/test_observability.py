@@ -78,6 +78,7 @@ def served() -> set[str]:
     return found
 
 
+@pytest.mark.thorough
 def test_every_metric_that_is_named_exists(served: set[str]) -> None:
     unknown = {
         f"{where}: {name}"

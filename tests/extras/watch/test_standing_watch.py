@@ -38,6 +38,7 @@ async def test_a_signal_that_comes_with_the_rows_of_the_audit_log_is_not_lost(
         await session.close("the test is over")
 
 
+@pytest.mark.thorough
 async def test_the_first_alert_names_a_fault_that_another_process_has_just_injected(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         server = SimServer(seed=3)

@@ -26,6 +26,7 @@ def test_the_line_behind_the_answers_is_found(true: Platt) -> None:
     assert found.intercept == pytest.approx(true.intercept, abs=0.15)
 
 
+@pytest.mark.thorough
 def test_a_correction_that_never_saw_the_answers_helps_only_where_there_is_something_to_correct() -> None:
     boastful, honest = build_answers(Platt(0.3, -0.5)), build_answers(Platt(1.0, 0.0))
     assert cross_validate(boastful) < calculate_brier(boastful) - 0.01
@@ -41,6 +42,7 @@ def test_a_run_that_was_all_right_or_all_wrong_has_a_fit(right: bool) -> None:
 CLAIMS = st.tuples(st.sampled_from([0.02, 0.5, 0.52, 0.97, 0.98, 0.99]), st.booleans())
 
 
+@pytest.mark.thorough
 @given(st.lists(CLAIMS, min_size=1, max_size=60))
 def test_whatever_was_claimed_has_a_fit(claims: list[JudgedAnswer]) -> None:
     """With few different confidences, nearly all right, Newton's plain steps would diverge."""

@@ -117,6 +117,7 @@ def test_the_own_address_tells_a_cut_from_a_freeze(act: str, fault: str) -> None
     assert score_flight(told, "data-plane").right
 
 
+@pytest.mark.thorough
 def test_a_flight_that_raises_is_named() -> None:
     broken = EvalCase("odd", "no such act", "store", "full", "target", 1, 10.0)
     with pytest.raises(harness.FlightError, match="odd full target seed 1"):

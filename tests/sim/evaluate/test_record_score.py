@@ -133,6 +133,7 @@ RECORD_NAMES = sorted(p.name.removesuffix(".jsonl.gz") for p in RECORDS.glob("*.
 LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session") or name.endswith(("_host", "back"))]
 
 
+@pytest.mark.thorough
 @parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""

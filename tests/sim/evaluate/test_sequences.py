@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from itertools import pairwise
 
+import pytest
+
 from console.sim.evaluate.eval_report import list_violations, render_markdown
 from console.sim.evaluate.harness import build_result
 from console.sim.evaluate.sequences import SequenceResult, plan_sequence, run_sequence, summarize_sequences
@@ -13,6 +15,7 @@ from tests.marks import parametrize_first_quick
 STORES, MEMBERS = ("tikv0", "tikv1", "tikv2"), ("pd0", "pd1", "pd2")
 
 
+@pytest.mark.thorough
 @parametrize_first_quick("seed", range(200, 212), longest=range(204, 212))
 def test_each_stated_fault_has_one_incident_and_no_incident_lacks_a_cause(seed: int) -> None:
     result = run_sequence(seed)

@@ -6,6 +6,8 @@ from collections import Counter
 from itertools import pairwise
 from typing import Any
 
+import pytest
+
 from console.cluster import fold_all
 from console.detect import reduce_to_data_plane
 from console.model.observation import HttpAnswer, Observation, Reach
@@ -53,6 +55,7 @@ def test_time_never_goes_back_and_everything_folds() -> None:
     assert len(cluster.workload.intervals) > 8
 
 
+@pytest.mark.thorough
 def test_the_recorder_writes_fewer_kinds_no_round_trips_and_nothing_twice() -> None:
     _, _, seen = observe_world(20, "recorder")
     assert not {"ping", "tick", "source", "metrics", "tcp", "leader"} & set(count_kinds(seen))
@@ -64,6 +67,7 @@ def test_the_recorder_writes_fewer_kinds_no_round_trips_and_nothing_twice() -> N
         assert not (isinstance(o.data, dict) and "rtt_ms" in o.data)
 
 
+@pytest.mark.thorough
 def test_looking_does_not_change_the_world() -> None:
     world, _, _ = observe_world(30, seed=5)
     alone = World(ClusterSpec(seed=5))
@@ -73,6 +77,7 @@ def test_looking_does_not_change_the_world() -> None:
     assert world.raft.leaders == alone.raft.leaders
 
 
+@pytest.mark.thorough
 def test_the_same_seed_is_the_same_flight() -> None:
     assert observe_world(10, seed=7)[2] == observe_world(10, seed=7)[2]
 

@@ -152,6 +152,7 @@ def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
     ]
 
 
+@pytest.mark.thorough
 async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
     """Sixty incidents a day, two thirds of them flickers or informative, each looked at every ten seconds."""
     register = AlertRegister()

@@ -65,6 +65,7 @@ def test_how_long_to_wait_may_be_a_date() -> None:
     assert [parse_retry_after(t) for t in ("", "soon", "nan", "-5", "1e99", "9" * 400)] == [0, 0, 0, 0, 21600, 21600]
 
 
+@pytest.mark.thorough
 def test_everybody_else_is_reached_by_apprise() -> None:
     behaviour = LocalHttp()
     with serve_http(behaviour) as url:

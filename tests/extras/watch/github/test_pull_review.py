@@ -57,6 +57,7 @@ def test_new_commits_change_the_comment() -> None:
     assert (api.asked[-1].method, api.asked[-1].path) == ("PATCH", "/repos/ann/shop/issues/comments/3")
 
 
+@pytest.mark.thorough
 def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
     def build_content(text: str) -> LocalAnswer:
         return LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()})
@@ -103,6 +104,7 @@ def test_which_deliveries_are_reviewed(action: str, more: dict[str, Any], found:
     assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if found else None)
 
 
+@pytest.mark.thorough
 async def test_a_signed_delivery_leads_to_a_comment_and_an_audit_row(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -100,6 +100,7 @@ class KeptEvents:
         return new
 
 
+@pytest.mark.thorough
 async def test_a_very_large_push_is_an_event_too() -> None:
     kept = KeptEvents()
     files = [f"services/shop/module{n:07}/handler.py" for n in range(25)]
