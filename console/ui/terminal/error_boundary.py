@@ -29,7 +29,7 @@ class ErrorBoundary(Widget):
         """Follow an attribute of another node, as `data_bind` does. An error here hinders no other follower."""
 
         @functools.wraps(callback)
-        def call_if_present(*values: object) -> object:
+        def call_if_present(*values: object) -> Any:
             try:
                 return None if self.is_removed else callback(*values)
             except Exception as error:  # noqa: BLE001  (the app reports it)
