@@ -53,6 +53,7 @@ def read_config_file(path: Path, kind: str) -> list[str]:
         cause = clean_line(getattr(error, "strerror", None) or error, 300)
         remedy = f"{CONFIG_OPTIONS[kind]} takes the {kind}.toml of a server, and --set a single key"
         raise CommandError(f"{name}: {cause} ({remedy})", ExitCode.USAGE) from error
+    click.echo(f"{name}: took {pluralize(len(converted.settings), 'setting')}", err=True)
     _print_left_out(name, converted.outward_keys, "a scratch lab chooses its own files, addresses and security")
     _print_left_out(name, converted.unsupported_keys, "--set could not express them")
     return converted.settings
