@@ -15,6 +15,7 @@ from console.boundary.text_file import read_file
 from console.boundary.toml_text import decode_toml
 from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
 from console.faults.scratch.record import ScratchRecord, check_records, find_standing_record, read_record
+from console.model.data_folder import keep_owner
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
@@ -22,6 +23,7 @@ from console.model.scratch import CONFIG_OPTIONS, ScratchSpec, ScratchSpecError,
 from console.model.text import clean_line, pluralize
 from console.session import scratch_labs
 from console.session.options import Options
+from console.settings import get_state_dir
 from console.storage import StorageError
 
 from .common import CommandError, F
@@ -146,7 +148,7 @@ async def remove_scratch_labs(name: str | None) -> bool:
     Args:
         name: None for the lab of `up --scratch`.
     """
-    with report_failure("the scratch lab was not removed"):
+    with report_failure("the scratch lab was not removed"), keep_owner(get_state_dir()):
         names = await scratch_labs.remove_abandoned_labs()
         if (record := read_record(name) if name else find_standing_record()) is not None:
             for line in await scratch_labs.remove_lab(record.name):

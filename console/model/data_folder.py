@@ -5,9 +5,15 @@ The data folder itself may be a link, because its owner chooses its place.
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import stat
+import time
+from collections.abc import Iterator
 from pathlib import Path
+
+TIME_ROUNDING_S = 1.0  # of the times of files
 
 
 def refuse_link(path: Path) -> Path:
@@ -30,3 +36,34 @@ def make_private_folder(path: Path) -> Path:
     """Create a private folder unless it exists, and return its path. Raises OSError."""
     refuse_link(path).mkdir(parents=True, exist_ok=True, mode=0o700)
     return path
+
+
+@contextlib.contextmanager
+def keep_owner(folder: Path) -> Iterator[None]:
+    """Give what root writes during a block to the user who owns the folder, who could not use it otherwise.
+
+    Raises OSError.
+    """
+    began = time.time() - TIME_ROUNDING_S
+    try:
+        yield
+    finally:
+        if os.geteuid() == 0 and folder.exists() and (owner := folder.stat()).st_uid != 0:
+            for _, folders, files, parent in os.fwalk(os.path.realpath(folder)):
+                for name in (*folders, *files):
+                    _hand_over(name, parent, owner, began)
+
+
+def _hand_over(name: str, parent: int, owner: os.stat_result, since: float) -> None:
+    """The user may have linked another file of root's into the folder, and must not get that one."""
+    try:
+        entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+    except OSError:
+        return  # It is a link or a socket, or has gone.
+    try:
+        status = os.fstat(entry)
+        is_plain = stat.S_ISDIR(status.st_mode) or (stat.S_ISREG(status.st_mode) and status.st_nlink == 1)
+        if is_plain and status.st_uid == 0 and status.st_mtime >= since:
+            os.fchown(entry, owner.st_uid, owner.st_gid)
+    finally:
+        os.close(entry)

@@ -190,13 +190,18 @@ def test_down_ends_servers_that_were_started_by_another_path(
 @pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
 def test_root_ends_the_servers_of_a_user_and_not_those_who_imitate_them(programs: Path) -> None:
     record = start_small_lab(programs)
-    os.chown(record.folder, 4001, 4001)
+    for path in (get_state_dir(), *get_state_dir().rglob("*")):
+        os.chown(path, 4001, 4001)
+    roots_own = programs / "pd-server"
+    (get_state_dir() / "soft").symlink_to(roots_own)
+    (get_state_dir() / "hard").hardlink_to(roots_own)
     command = ["/bin/sh", "-c", "read line", *build_command(record, "tikv0")]
     with (
         subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4001) as server,
         subprocess.Popen(command, stdin=subprocess.PIPE, cwd="/", user=4002) as imitator,
     ):
         assert (run(["down"]), server.poll(), imitator.poll()) == (0, -signal.SIGKILL, None)
+    assert ((get_state_dir() / "audit.head").stat().st_uid, roots_own.stat().st_uid) == (4001, 0)
 
 
 def test_down_turns_to_no_other_lab_over_a_damaged_record(capsys: pytest.CaptureFixture[str]) -> None:
