@@ -9,13 +9,17 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.guard import describe_forbidden
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, CheckPreview, CheckRequest
+from console.model.platform import PlatformError
 from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
+from console.tikv.cluster_identity import ask_cluster_id
 from console.tikv.command_line import read_ycsb_properties
 
 MIN_RANGES = 3
@@ -41,6 +45,22 @@ def has_sql(instances: Sequence[InstanceFacts]) -> bool:
     return any(c.role is Role.TIDB for c in instances)
 
 
+async def ask_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> CheckPreview:
+    """Return a preview without rows: the cluster to which the `check` or the `load` may write, or the refusal.
+
+    The id is read first, and proved again by the writer, so all that is tested in between holds for that cluster.
+    """
+    through_sql = has_sql(instances)
+    try:
+        cluster_id = await ask_cluster_id(lab.pd)
+    except PlatformError as error:
+        return CheckPreview((), await find_refusal(lab, instances, writer, is_raw=is_raw) or str(error), through_sql)
+    refusal = await find_refusal(lab, instances, writer, is_raw=is_raw)
+    if not refusal and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
+        refusal = f"the consent is for the cluster {lab.cluster_id}, and PD now tells the id {cluster_id}"
+    return CheckPreview((), refusal, through_sql, cluster_id)
+
+
 async def find_refusal(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> str:
     """Return why the `check` or the `load` must not write to this cluster; empty if it may."""
     stores = [c for c in instances if c.role is Role.STORE]
@@ -58,9 +78,9 @@ async def find_refusal(lab: Lab, instances: Sequence[InstanceFacts], writer: str
 async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
     ranges = count_ranges(instances)
-    refusal = await find_refusal(lab, instances, "check", is_raw=request.is_raw)
-    if has_sql(instances):
-        return _preview_sql([c for c in instances if c.role is Role.TIDB], request, refusal)
+    consent = await ask_consent(lab, instances, "check", is_raw=request.is_raw)
+    if consent.through_sql:
+        return replace(consent, rows=_list_sql_rows([c for c in instances if c.role is Role.TIDB], request))
     reads = (
         "also from followers, which may be stale: the check is meant to fail" if request.stale_reads else "from leaders"
     )
@@ -73,12 +93,12 @@ async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: C
             f"regions at {KEY_PREFIX}00 to .{ranges:02}, and asks PD to let each store lead one; PD merges them later",
         ),
     )
-    return CheckPreview(rows, refusal)
+    return replace(consent, rows=rows)
 
 
-def _preview_sql(servers: Sequence[InstanceFacts], request: CheckRequest, refusal: str) -> CheckPreview:
+def _list_sql_rows(servers: Sequence[InstanceFacts], request: CheckRequest) -> tuple[tuple[str, str], ...]:
     names = join_words([c.service for c in servers])
-    rows = (
+    return (
         ("clients", f"{CLIENTS}, up to 100 operations a second, on registers, sets and a bank, by SQL through {names}"),
         (
             "reads",
@@ -87,7 +107,6 @@ def _preview_sql(servers: Sequence[InstanceFacts], request: CheckRequest, refusa
         ("keys", f"rows of a new database {DATABASE_PREFIX}…, which is dropped afterwards, also after a crash"),
         ("splits", "its tables into regions, and asks PD to let each store lead some; PD merges them later"),
     )
-    return CheckPreview(rows, refusal, through_sql=True)
 
 
 async def _check_sql_servers(lab: Lab, servers: Sequence[InstanceFacts], writer: str) -> str:

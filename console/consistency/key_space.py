@@ -18,6 +18,7 @@ from console.storage import Database, StorageError
 from console.storage.check_keys import add_keys, forget_keys
 from console.storage.journal import Journal
 from console.tikv.address import STORE_PORT
+from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.raw_client import RawClient
 
@@ -39,8 +40,10 @@ class KeySpace:
         self._order = order
         self._lab = lab
         self._db = db
+        self.cluster = ClusterIdentity(lab.pd, order.cluster_id)
         self._raw = raw or self.create_raw_client()
-        self.sql = SqlClient(lab, order.run, order.settings.sql) if order.through_sql else None
+        self._raw.bind(self.cluster)
+        self.sql = SqlClient(lab, order.run, order.settings.sql, self.cluster) if order.through_sql else None
         self.client = self.sql or self._raw
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
@@ -61,8 +64,13 @@ class KeySpace:
 
     async def claim(self) -> None:
         """Make sure that the cluster answers, and journal the keys. Raises PlatformError, StorageError."""
-        await (self.sql.check_reach() if self.sql else self._check_reach())
-        await add_keys(self._db, self._order.lab, self._order.run, 0 if self.sql else self._order.parts)
+        order = self._order
+        await self.cluster.prove()
+        if self.sql:
+            await self.sql.check_reach()
+        else:
+            await self._check_reach()
+        await add_keys(self._db, order.lab, order.run, 0 if self.sql else order.parts, order.cluster_id)
 
     def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
         """Keep a scratch lab during a block. `stop` is called when it is to be made anew or removed."""
@@ -79,7 +87,7 @@ class KeySpace:
         if self.sql:
             await self.sql.create_tables(starts[1:], with_bank=with_bank)
         else:
-            await keys.split_ranges(self._lab.pd, self._order.parts)
+            await keys.split_ranges(self._lab.pd, self.cluster, self._order.parts)
             for start in starts:
                 await self._raw.read_region(start)
         with contextlib.suppress(TimeoutError):
@@ -110,6 +118,18 @@ class KeySpace:
         if self._is_lab_ending:
             await forget_keys(self._db, order.lab, order.run)
             return
+        try:
+            self.cluster.raise_if_replaced()
+            async with self.cluster.cancel_on_replacement():
+                await self._delete_keys()
+        except ClusterReplacedError as error:
+            if self.cluster.is_gone:
+                await forget_keys(self._db, order.lab, order.run)
+            raise KeysRemainError(str(error)) from error
+        await forget_keys(self._db, order.lab, order.run)
+
+    async def _delete_keys(self) -> None:
+        order = self._order
         if self.sql:
             failure = await self.sql.drop_database(REMOVE_TIMEOUT_S)
             message = (
@@ -120,7 +140,6 @@ class KeySpace:
             message = f"its keys may remain ({failure}); `chaos-console revert` removes them"
         if failure and not order.simulated_at:
             raise KeysRemainError(message)
-        await forget_keys(self._db, order.lab, order.run)
 
     async def _find_endpoint(self, store: int) -> Endpoint:
         if store not in self._rows:
@@ -176,11 +195,11 @@ class KeySpace:
         """Take one step towards a leader on each store."""
         stores = await self._list_serving()
         if self.sql:
-            await keys.spread_regions(self._lab.pd, list(self._sql_leaders), stores)
+            await keys.spread_regions(self.cluster, list(self._sql_leaders), stores)
         else:
-            await keys.split_ranges(self._lab.pd, self._order.parts)  # PD may have merged them.
-            await keys.spread_leaders(self._lab.pd, self._order.parts, stores)
+            await keys.split_ranges(self._lab.pd, self.cluster, self._order.parts)  # PD may have merged them.
+            await keys.spread_leaders(self._lab.pd, self.cluster, self._order.parts, stores)
 
 
 class KeysRemainError(PlatformError):
-    """Keys could not be removed; the message says how they will be."""
+    """Keys could not be removed; the message says how they will be, or that their cluster was replaced."""

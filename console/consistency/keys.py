@@ -12,6 +12,7 @@ from itertools import cycle
 from console.faults.lab import read_loop_time
 from console.model.consistency import KEY_PREFIX, Ending
 from console.model.platform import PlatformError
+from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
 from console.tikv.region_route import ask_region
@@ -31,7 +32,7 @@ def format_prefix(part: int, run: str) -> bytes:
     return format_range_start(part) + f".{run}.".encode()
 
 
-async def split_ranges(pd: PdClient, parts: int) -> None:
+async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> None:
     """Make each range a region of its own. Raises PlatformError."""
     deadline = read_loop_time() + SPLIT_DEADLINE_S
     failure = "no answer"
@@ -41,7 +42,9 @@ async def split_ranges(pd: PdClient, parts: int) -> None:
         missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
         if not missing:
             return
-        answer = await pd.ask_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2)
+        answer = await cluster.ask_pd(
+            "POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2
+        )
         failure = "they are still in one region" if answer.ok else answer.failure
         await asyncio.sleep(RETRY_S)
     raise PlatformError(f"PD did not split the key ranges ({failure})")
@@ -54,7 +57,7 @@ async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
     return set(leaders) if len(leaders) == parts else None
 
 
-async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> None:
+async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
     """Ask PD for the next step towards a leader on each store."""
     for part, store in zip(range(parts), cycle(stores)):
         region = await ask_region(pd, format_range_start(part))
@@ -64,13 +67,14 @@ async def spread_leaders(pd: PdClient, parts: int, stores: Sequence[int]) -> Non
         if store not in region.peers:
             follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
             step = {"name": "transfer-peer", "from_store_id": follower}
-        await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+        await cluster.ask_pd("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
 
 
-async def spread_regions(pd: PdClient, regions: Sequence[int], stores: Sequence[int]) -> None:
+async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
     """Ask PD to let the stores lead these regions in turn. It declines where a store has no replica."""
     for region, store in zip(regions, cycle(stores)):
-        await pd.ask_any("POST", "/operators", {"name": "transfer-leader", "region_id": region, "to_store_id": store})
+        step = {"name": "transfer-leader", "region_id": region, "to_store_id": store}
+        await cluster.ask_pd("POST", "/operators", step)
 
 
 async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:

@@ -54,6 +54,7 @@ class CheckOrder(msgspec.Struct, frozen=True):
     through_sql: bool = False  # its keys are in a database of TiDB
     oracles: tuple[Oracle, ...] = ()
     settle_s: float = 0.0  # on the session clock
+    cluster_id: str = ""  # of the only cluster in which it writes; empty for keys that version 0.4.0 has left
 
 
 def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:
@@ -153,13 +154,17 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
     Returns a message for each, and whether keys remain. Raises StorageError, OSError.
     """
     messages = []
-    for run, parts in await list_abandoned_keys(db, lab.id):
+    for run, parts, cluster_id in await list_abandoned_keys(db, lab.id):
         order = msgspec.structs.replace(
-            build_order(lab, db.path, settings, run, parts), only_removes=True, through_sql=not parts
+            build_order(lab, db.path, settings, run, parts),
+            only_removes=True,
+            through_sql=not parts,
+            cluster_id=cluster_id,
         )
         states = [state async for state in (await asyncio.to_thread(start_check_process, order)).follow_states()]
         trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
         left = "keys" if parts else "database"
         owner = "load" if is_load_run(run) else "consistency check"
-        messages.append((f"found the {left} of the {owner} {run}; {trouble or 'removed'}", bool(trouble)))
+        may_remain = bool(trouble) and not (states and states[-1].is_cluster_gone)
+        messages.append((f"found the {left} of the {owner} {run}; {trouble or 'removed'}", may_remain))
     return messages

@@ -18,6 +18,7 @@ from console.model.platform import PlatformError
 from console.model.text import pluralize
 from console.storage import Database, StorageError, audit
 from console.storage.journal import Journal
+from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
 
@@ -51,7 +52,9 @@ class CheckProcess:
         self._db = db
         self._tell = tell
         self._keys = KeySpace(order, lab, db, client)
-        self._oracles = OraclePanel(order, lab, oracle_clients or self._create_oracle_clients(lab))
+        oracle_clients = oracle_clients or self._create_oracle_clients(lab)
+        oracle_clients.raw.bind(self._keys.cluster)
+        self._oracles = OraclePanel(order, lab, oracle_clients)
         self._concludes = False
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None
@@ -75,7 +78,7 @@ class CheckProcess:
             try:
                 if not self._order.only_removes:
                     async with self._keys.hold_lab(self.stop):
-                        await self._record()
+                        await self._record_in_own_cluster()
             finally:
                 await self._remove_keys()
         except (PlatformError, StorageError, OSError) as error:
@@ -85,7 +88,7 @@ class CheckProcess:
                 task.cancel()
             await self._keys.client.close()
             await self._oracles.close()
-        return replace(self._state, phase=CheckPhase.ENDED, ticks=())
+        return replace(self._state, phase=CheckPhase.ENDED, ticks=(), is_cluster_gone=self._keys.cluster.is_gone)
 
     def stop(self) -> None:
         """End the check in order."""
@@ -101,6 +104,19 @@ class CheckProcess:
             if self._recorder is not None:
                 self._recorder.stale_reads = self._state.stale_reads
         self._stop.set()
+
+    async def _record_in_own_cluster(self) -> None:
+        """Record until the end, or until the cluster is replaced. The removal of the keys reports that."""
+        try:
+            async with self._keys.cluster.cancel_on_replacement():
+                await self._record()
+        except ClusterReplacedError:
+            self._report()
+            self._recorder = None
+            judgement = self._state.judgement
+            if judgement.verdict is not Verdict.VIOLATED:  # no answer of another cluster is in the history
+                judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason="its cluster is gone")
+            self._state = replace(self._state, judgement=judgement)
 
     async def _record(self) -> None:
         order = self._order
@@ -133,6 +149,7 @@ class CheckProcess:
             self._state = replace(self._state, judgement=replace(judgement, verdict=Verdict.NOT_TESTED, reason=reason))
         if self._concludes:
             results = await self._oracles.conclude()
+            await self._keys.cluster.refute()  # they read from PD without a proof
             self._state = replace(self._state, oracles=results)
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
@@ -141,9 +158,15 @@ class CheckProcess:
         spreading = asyncio.create_task(self._keys.keep_spreading())
         covering = asyncio.create_task(self._keep_covering(recorder, self._coverage))
         watching = asyncio.create_task(self._oracles.watch())
-        await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
-        for task in (stopped, spreading, covering, watching):
-            task.cancel()
+        try:
+            await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            recording.cancel()
+            await asyncio.wait({recording})
+            raise
+        finally:
+            for task in (stopped, spreading, covering, watching):
+                task.cancel()
         recorder.stop()
         with contextlib.suppress(asyncio.CancelledError):
             await watching  # An oracle that has failed must not pass for one that found nothing.

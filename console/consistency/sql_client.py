@@ -28,6 +28,7 @@ from console.model.platform import PlatformError
 from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
 from console.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
+from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import DEADLINE_S, RawResult
 
@@ -63,8 +64,9 @@ async def _ask(connection: Any, statement: str, *values: object) -> Sequence[Seq
 class SqlClient:
     """Sends each request to one of the TiDBs that run, with the calls of `RawClient`."""
 
-    def __init__(self, lab: Lab, run: str, settings: SqlSettings) -> None:
+    def __init__(self, lab: Lab, run: str, settings: SqlSettings, cluster: ClusterIdentity) -> None:
         self._lab = lab
+        self._cluster = cluster
         self._settings = settings
         self._random = Random(run)
         self._database = format_database(run)
@@ -244,10 +246,20 @@ class SqlClient:
         raise PlatformError("no TiDB runs")
 
     async def _connect(self, server: InstanceFacts) -> Any:
+        """Return a connection that was open when PD told the cluster's id. It ends with its TiDB, so it stays there."""
         self._login = self._login or await asyncio.to_thread(_read_login, self._settings)
         number = find_bound_port(server.command, "-P") or Role.TIDB.traits.client_port
         host, port = await self._lab.open_port(server, number)
-        return await aiomysql.connect(host=host, port=port, autocommit=True, init_command=_SESSION_SETUP, **self._login)
+        connection = await aiomysql.connect(
+            host=host, port=port, autocommit=True, init_command=_SESSION_SETUP, **self._login
+        )
+        try:
+            # The question outlives this request's deadline, and so gets past a member that is silent.
+            await self._lab.ask_once("cluster id", self._cluster.prove, keep_s=0.0)
+        except BaseException:
+            connection.close()
+            raise
+        return connection
 
     async def close(self) -> None:
         """Close all connections."""

@@ -16,6 +16,7 @@ from console.storage.leases import read_boot_clock
 from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import shorten_logs
+from .pd.admin import expect_cluster
 from .pd.down_time import shorten_down_time
 from .registry import Registry
 
@@ -129,6 +130,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
 
 async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:
     async with asyncio.timeout(APPLY_TIMEOUT_S):
-        await shorten_down_time(lab, undo)
-        await shorten_logs(lab, undo)
-        await kind.apply(lab, undo)
+        with expect_cluster(undo.get("cluster_id", "")):
+            await shorten_down_time(lab, undo)
+            await shorten_logs(lab, undo)
+            await kind.apply(lab, undo)

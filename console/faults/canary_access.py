@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 
 from console.model.component import Role
@@ -11,8 +12,11 @@ from console.tikv.address import PD_PORT, join_address
 from console.tikv.canary import CanaryError, LoadClient
 from console.tikv.command_line import list_advertised_addresses
 
-from .lab import Lab
+from .lab import Lab, read_loop_time
+from .pd.admin import build_identity
 
+PROOF_TIMEOUT_S = 20.0
+RETRY_S = 0.5
 _CLIENT_PORT = int(PD_PORT.partition("/")[0])
 
 
@@ -38,9 +42,21 @@ class LabCanaryAccess:
     async def run_command(self, instance: str, argv: Sequence[str]) -> tuple[int, str]:
         """Run a command in the container. Returns exit code and output. Raises CanaryError."""
         try:
+            await self._prove_cluster()
             return await self._lab.execute(instance, list(argv))
         except PlatformError as error:
             raise CanaryError(str(error)) from error
+
+    async def _prove_cluster(self) -> None:
+        """Prove the cluster that `expect_cluster` has named, after an election if need be. Raises PlatformError."""
+        deadline = read_loop_time() + PROOF_TIMEOUT_S
+        while True:
+            try:
+                return await build_identity(self._lab).prove()
+            except PlatformError as error:
+                if not error.away or read_loop_time() > deadline:
+                    raise
+            await asyncio.sleep(RETRY_S)
 
 
 def _list_client_addresses(member: InstanceFacts) -> list[str]:

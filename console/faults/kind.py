@@ -60,6 +60,7 @@ class SettingsUndo(TypedDict, total=False):
     down_time: DownTimePlan
     log_limit: LogLimitPlan
     slow_store_scheduler: dict[str, int]
+    cluster_id: str  # of the only cluster in which the fault and its revert may change anything through an API
 
 
 class Undo(SettingsUndo):
@@ -146,6 +147,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     interruptible: ClassVar[bool] = False  # applying takes long and may be cancelled between its steps
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
+    writes_to_cluster: ClassVar[bool] = False  # it changes PD, or records, through their API
     works_everywhere: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
     extra_revert_s: ClassVar[float] = 0.0  # that its revert may take beyond the usual deadline
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform

@@ -94,6 +94,7 @@ class Lab(ABC):
     missing_permission: ClassVar[str] = MISSING_PERMISSION
     can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
     own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
+    cluster_id = ""  # to which the consent is given; empty where labels give it, or PD has not told it yet
     is_simulated = False
     simulated_at = ""  # the address at which another process opens a simulation of this one
     is_embedded = False  # it ends with this process, and needs no watchdog

@@ -19,7 +19,13 @@ from console.observe.instance_facts import InstanceFacts
 
 from .kind import Check, LogLimitPlan, SettingsUndo, SnapshotCount
 from .lab import Lab, read_loop_time
-from .store_status import list_running, read_counters, read_raft_settings, write_raft_settings
+from .store_status import (
+    list_running,
+    read_counters,
+    read_raft_settings,
+    require_volatile_settings,
+    write_raft_settings,
+)
 
 LOG_LIMIT: Final = "log_limit"  # the parameter, and the key of the former values in the plan of the revert
 STORE_SETTING = "raft-log-gc-count-limit"
@@ -40,6 +46,7 @@ async def plan_log_limit(
         raise PlatformError(f"injection {other.id} has shortened the Raft logs already")
     absent = {target.service for target in targets}
     stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]
+    await require_volatile_settings(lab, (store for store in stores if store.service not in absent))
     limits = {store.service: await _read_limit(lab, store) for store in stores if store.service not in absent}
     counts = {store.service: await _read_count(lab, store, store.service in absent) for store in stores}
     return {LOG_LIMIT: {"entries": int(entries), "stores": limits, "snapshots": counts}}

@@ -17,11 +17,13 @@ from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.journal import Journal, OvertakenError
 from console.storage.leases import read_boot_clock, read_boot_id
+from console.tikv.cluster_identity import ClusterReplacedError
 
 from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
 from .log_limit import LOG_LIMIT, SNAPSHOT_WAIT_S, describe_snapshots, restore_log_limit, verify_log_limit
 from .own_load import find_kind
+from .pd.admin import build_identity, expect_cluster
 from .pd.down_time import DOWN_TIME, restore_down_time, verify_down_time
 from .pd.slow_store_eviction import describe_eviction, release_store
 from .scratch.record import lock_lab
@@ -120,7 +122,8 @@ async def revert_one(
         reason = f"this console does not know the kind {injection.kind!r}; revert it by hand"
         return await recorder.record(InjectionEvent.REVERT_FAILED, reason)
     try:
-        return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
+        with expect_cluster(read_undo(injection).get("cluster_id", "")):
+            return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
     except OvertakenError:
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
 
@@ -260,11 +263,14 @@ async def _undo_and_verify(
             return await recorder.record(event, str(error))
         if on_undone is not None:
             on_undone(injection)
+        await build_identity(lab).refute()  # another cluster's state says nothing of this revert
         checks = await _verify_until_stable(lab, kind, undo, pace)
-    except TargetGoneError as gone:
+        if not was_undone:  # a later eviction is not this fault's
+            checks = [*checks, *await release_store(lab, undo)]
+        if not all(check.ok for check in checks):
+            await build_identity(lab).refute()
+    except (TargetGoneError, ClusterReplacedError) as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
-    if not was_undone:  # a later eviction is not this fault's
-        checks = [*checks, *await release_store(lab, undo)]
     verified = tuple(c.message for c in checks if c.ok)
     wrong = [c.message for c in checks if not c.ok]
     recorder.remains = await describe_eviction(lab, undo)
@@ -310,6 +316,7 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
     """Return None if the fault was reverted, else the last error.
 
     An engine that answers with an error gets a few attempts; one that does not answer is retried until the deadline.
+    Raises TargetGoneError, ClusterReplacedError.
     """
     last_error: PlatformError = PlatformError("no attempt was made")
     began = read_loop_time()
@@ -325,6 +332,8 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
                     await restore_down_time(lab, undo)
                     await restore_log_limit(lab, undo)
             return None
+        except ClusterReplacedError:
+            raise
         except PlatformError as error:
             last_error = error
             if isinstance(error, RevertUnderWayError):  # It gets the time of a recovery too.

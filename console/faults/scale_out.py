@@ -116,6 +116,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
     """The base of this kind. A platform says how the store is started, stopped and cleared away."""
 
     outlives_instance: ClassVar[bool] = True
+    writes_to_cluster: ClassVar[bool] = True
     interruptible: ClassVar[bool] = True
 
     @abstractmethod

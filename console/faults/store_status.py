@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from typing import Any
 
@@ -13,7 +14,10 @@ from console.observe.instance_facts import InstanceFacts
 from console.observe.tikv_metrics import DEADLINE_S, reduce_metrics
 
 from .lab import Lab
-from .pd.admin import ORDER_TIMEOUT_S
+from .pd.admin import ORDER_TIMEOUT_S, build_identity
+
+MIN_VOLATILE_VERSION = (7, 4)  # an older TiKV ignores `persist=false`, and rewrites its configuration file
+_VERSION_PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\b")
 
 
 async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
@@ -35,6 +39,21 @@ async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
     return reduce_metrics(answer.body)
 
 
+async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -> None:
+    """Raise PlatformError unless each store can change a setting without rewriting its configuration file."""
+    for store in stores:
+        row = await lab.pd_queries.find_store(store.service)
+        version = _VERSION_PATTERN.match(str(row["version"] if row else ""))
+        needed = "{}.{}".format(*MIN_VOLATILE_VERSION)
+        if version is None:
+            raise PlatformError(f"PD does not tell the version of {store.service}; this fault needs TiKV {needed}")
+        if (int(version[1]), int(version[2])) < MIN_VOLATILE_VERSION:
+            raise PlatformError(
+                f"{store.service} runs TiKV {version[0]}, which would write the changed setting into its "
+                f"configuration file; this fault needs TiKV {needed}"
+            )
+
+
 async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]]) -> None:
     """Change settings of the section `raftstore` in the memory of the stores that run. Raises PlatformError."""
 
@@ -42,7 +61,9 @@ async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]
         values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
         await _ask_store(lab, store, "POST", "/config?persist=false", values)
 
-    await finish_all(map(write_store, await list_running(lab, by_store)))
+    stores = await list_running(lab, by_store)
+    await build_identity(lab).prove()
+    await finish_all(map(write_store, stores))
 
 
 async def list_running(lab: Lab, names: Collection[str]) -> list[InstanceFacts]:

@@ -119,6 +119,7 @@ class CheckState(Struct, frozen=True):
     trouble: str = ""  # why it could not go on, or why keys remain
     unled: tuple[str, ...] = ()  # the stores that lead none of its keys
     oracles: tuple[OracleResult, ...] = ()  # known at its end
+    is_cluster_gone: bool = False  # another cluster has replaced its own, so it has left no keys
 
     @property
     def is_running(self) -> bool:
@@ -176,6 +177,7 @@ class CheckPreview(Struct, frozen=True):
     rows: tuple[tuple[str, str], ...] = ()
     refusal: str = ""  # why it cannot start; empty if it can
     through_sql: bool = False  # its clients talk to TiDB
+    cluster_id: str = ""  # of the cluster in which it may write
 
 
 def format_database(run: str) -> str:

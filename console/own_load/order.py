@@ -5,7 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from console.consistency.consent import count_ranges, find_refusal, has_sql
+from msgspec.structs import replace
+
+from console.consistency.consent import ask_consent, count_ranges
 from console.consistency.order import CheckOrder, ClientProcess
 from console.faults.lab import Lab
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
@@ -42,8 +44,8 @@ async def preview_load(
     lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool
 ) -> CheckPreview:
     """Return what a load would do, and why it must not. Changes nothing."""
-    through_sql = has_sql(instances)
-    if through_sql:
+    consent = await ask_consent(lab, instances, "load", is_raw=is_raw)
+    if consent.through_sql:
         place = f"rows of a new database {DATABASE_PREFIX}…, by SQL"
     else:
         place = f"raw keys that begin with {KEY_PREFIX}"
@@ -52,4 +54,4 @@ async def preview_load(
         ("records", f"{RECORDS} of {RECORD_BYTES:,} bytes: {place}; they are removed afterwards, also after a crash"),
         ("splits", f"them into {count_ranges(instances)} regions, and asks PD to let each store lead one"),
     )
-    return CheckPreview(rows, await find_refusal(lab, instances, "load", is_raw=is_raw), through_sql)
+    return replace(consent, rows=rows)

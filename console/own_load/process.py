@@ -22,6 +22,7 @@ from console.model.vocabulary import FaultWord
 from console.storage import Database, StorageError, audit
 from console.storage.leases import identify_this_process
 from console.storage.load_files import Beacon, LoadFault, LoadFiles
+from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 
 from .order import LoadOrder, start_load_process
@@ -90,8 +91,9 @@ class OwnLoadProcess:
             self._report(LoadPhase.STARTING)
             await self._keys.claim()
             try:
-                async with self._keys.hold_lab(self.stop):
-                    await self._send_requests()
+                with contextlib.suppress(ClusterReplacedError):  # The removal of the records reports it.
+                    async with self._keys.hold_lab(self.stop), self._keys.cluster.cancel_on_replacement():
+                        await self._send_requests()
             finally:
                 self._report(LoadPhase.FINISHING)
                 await self._remove_records()

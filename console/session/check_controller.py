@@ -83,7 +83,7 @@ class CheckController:
         """Start a check and wait until it records. Returns why it does not, or an empty text."""
         async with self._starting:
             preview = await self.preview(request)
-            refusal = preview.refusal or await self._start_process(request, preview.through_sql)
+            refusal = preview.refusal or await self._start_process(request, preview)
         if refusal:
             if self._components.actor is not None:
                 await self._components.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
@@ -92,7 +92,7 @@ class CheckController:
         state = self.state
         return "" if state is None or state.is_running else state.trouble or "the check was stopped"
 
-    async def _start_process(self, request: CheckRequest, through_sql: bool) -> str:
+    async def _start_process(self, request: CheckRequest, preview: CheckPreview) -> str:
         components = self._components
         actor = self._components.actor
         assert actor is not None
@@ -106,11 +106,12 @@ class CheckController:
                 zero=clock.zero,
                 speed=clock.speed,
                 stale_reads=request.stale_reads,
-                through_sql=through_sql,
+                through_sql=preview.through_sql,
+                cluster_id=preview.cluster_id,
                 oracles=request.oracles,
                 settle_s=request.settle_s,
             )
-            database = {"database": format_database(run)} if through_sql else {}
+            database = {"database": format_database(run)} if preview.through_sql else {}
             await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
             await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
             self._process = await asyncio.to_thread(components.start_recorder, order)

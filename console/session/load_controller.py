@@ -92,14 +92,15 @@ class LoadController:
                     await actor.record_action("refused", kind="load", code="LOAD", why=preview.refusal)
                 raise LoadRefusedError(preview.refusal)
             await self.stop()
-            order = await self._start_process(request, through_sql=preview.through_sql)
+            order = await self._start_process(request, preview)
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
             raise LoadFailedError(self.state.trouble or "it was stopped")
         way = "through SQL in a database of its own" if order.through_sql else "on raw keys of its own"
         return f"{describe_workload(order.workload, order.rate)}, {way}"
 
-    async def _start_process(self, request: LoadRequest, *, through_sql: bool) -> LoadOrder:
+    async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadOrder:
+        through_sql = preview.through_sql
         components = self._components
         actor = components.actor
         assert actor is not None
@@ -109,7 +110,9 @@ class LoadController:
         try:
             parts = count_ranges(await actor.lab.list_instances())
             common = build_order(actor.lab, actor.db.path, components.settings, run, parts)
-            common = replace(common, speed=components.clock.speed, through_sql=through_sql)
+            common = replace(
+                common, speed=components.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
+            )
             order = LoadOrder(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
             database = {"database": format_database(run)} if through_sql else {}
             await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)

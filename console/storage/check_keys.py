@@ -6,13 +6,14 @@ from .database import Database
 from .leases import ProcessIdentity, identify_this_process
 
 
-async def add_keys(db: Database, lab: str, run: str, parts: int) -> None:
+async def add_keys(db: Database, lab: str, run: str, parts: int, cluster_id: str) -> None:
     """Note that this process is about to write keys in so many ranges, or with 0 a database of TiDB.
 
     Raises StorageError, as all these do.
     """
     me = identify_this_process()
-    await db.execute("INSERT INTO check_keys VALUES (?, ?, ?, ?, ?, ?)", (lab, run, parts, me.pid, me.start, me.boot))
+    row = (lab, run, parts, me.pid, me.start, me.boot, cluster_id)
+    await db.execute("INSERT INTO check_keys VALUES (?, ?, ?, ?, ?, ?, ?)", row)
 
 
 async def forget_keys(db: Database, lab: str, run: str | None = None) -> None:
@@ -20,7 +21,7 @@ async def forget_keys(db: Database, lab: str, run: str | None = None) -> None:
     await db.execute("DELETE FROM check_keys WHERE lab=? AND run=COALESCE(?, run)", (lab, run))
 
 
-async def list_abandoned_keys(db: Database, lab: str) -> list[tuple[str, int]]:
-    """Return the checks whose process has ended before its keys were removed, each with its number of ranges."""
-    rows = await db.fetch_rows("SELECT run, parts, pid, process, boot FROM check_keys WHERE lab=?", (lab,))
-    return [(row["run"], row["parts"]) for row in rows if not ProcessIdentity(*row[2:]).alive]
+async def list_abandoned_keys(db: Database, lab: str) -> list[tuple[str, int, str]]:
+    """Return the checks whose process has ended before its keys were removed: name, number of ranges, cluster id."""
+    rows = await db.fetch_rows("SELECT run, parts, cluster, pid, process, boot FROM check_keys WHERE lab=?", (lab,))
+    return [(row["run"], row["parts"], row["cluster"]) for row in rows if not ProcessIdentity(*row[3:]).alive]

@@ -203,6 +203,14 @@ class Database:
         except sqlite3.Error as error:
             raise StorageError(f"{self.path}: {error}") from error
 
+    async def truncate_log(self) -> bool:
+        """Empty the write-ahead log, which keeps deleted content. Returns False if another process prevents that.
+
+        Raises StorageError.
+        """
+        is_busy, *_ = (await self.fetch_rows("PRAGMA wal_checkpoint(TRUNCATE)"))[0]
+        return not is_busy
+
     async def has_external_writes(self) -> bool:
         """Return whether another connection has written since the last call. Raises StorageError."""
         before = self._data_version

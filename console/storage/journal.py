@@ -6,6 +6,7 @@ Damage of the journal is kept until a human acknowledges it, because a lost inje
 from __future__ import annotations
 
 import json
+import logging
 import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
@@ -18,6 +19,7 @@ from console.model.text import format_utc
 from .connection import StorageError
 from .database import Database
 
+LOG = logging.getLogger(__name__)
 T = TypeVar("T")
 # columns that are stored unconverted
 _PLAIN_COLUMNS = (
@@ -92,12 +94,9 @@ class Journal:
         Raises OvertakenError if the event is not allowed in the journal's state, or if another process has reverted the
         injection meanwhile, and StorageError if nothing can be written.
         """
-        if event.after in (InjectionState.REVERTED, InjectionState.GONE) and UNTIL_REVERTED in injection.undo:
-            changes["undo"] = {name: value for name, value in injection.undo.items() if name != UNTIL_REVERTED}
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
         reopens = after.state.live and injection.state.live
-        await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=reopens)
-        return after
+        return await self._write_change(after, event.before, note, ("state", "note", *changes), only_live=reopens)
 
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Write the new owner, and return the changed injection.
@@ -106,8 +105,7 @@ class Journal:
         written.
         """
         after = replace(injection, owner=owner, note=note)
-        await self._write_change(after, injection.state, note, ("owner", "note"))
-        return after
+        return await self._write_change(after, injection.state, note, ("owner", "note"))
 
     async def _write_change(
         self,
@@ -117,9 +115,13 @@ class Journal:
         changed: tuple[str, ...],
         *,
         only_live: bool = False,
-    ) -> None:
+    ) -> Injection:
         """Write the changed columns, if the journal has the state `before`; None allows every state, or with
-        `only_live` every live one."""
+        `only_live` every live one. Returns the injection as written: one that has ended loses its secrets."""
+        drops_secrets = not after.state.live and UNTIL_REVERTED in after.undo
+        if drops_secrets:
+            after = replace(after, undo={name: value for name, value in after.undo.items() if name != UNTIL_REVERTED})
+            changed = (*changed, "undo")
         columns = {name: value for name, value in _build_row(after).items() if name in changed}
         names = ", ".join(f"{name}=?" for name in columns)
 
@@ -134,6 +136,17 @@ class Journal:
 
         await self._db.transact(change_row)
         self._unwritten.pop(after.id, None)
+        if drops_secrets:
+            await self._erase_log(after)
+        return after
+
+    async def _erase_log(self, ended: Injection) -> None:
+        """Remove the former rows from SQLite's log. A failure does not undo the change that is written already."""
+        try:
+            if not await self._db.truncate_log():
+                LOG.warning("the command of %s stays in the database's log while another process reads", ended.id)
+        except StorageError as error:
+            LOG.warning("the command of %s may stay in the database's log: %s", ended.id, error)
 
     async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> str:
         """Write how a revert ended.

@@ -288,4 +288,5 @@ MIGRATION_STEPS: tuple[str, ...] = (
         PRIMARY KEY (lab, run)
     ) STRICT;
     """,
+    "ALTER TABLE check_keys ADD COLUMN cluster TEXT NOT NULL DEFAULT ''",
 )

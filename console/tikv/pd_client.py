@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from console.boundary import caps, http_body, json_text
 from console.boundary.shapes import read_mapping
-from console.model.text import register_credentials
+from console.model.text import clean_line, register_credentials
 
 from .address import PD_API, PD_PING
 from .http_connections import HttpConnections, HttpError
@@ -28,6 +28,9 @@ PING_DEADLINE_S = 1.0
 MAX_COUNT_BYTES = 2_000  # bytes; a longer answer has a list after its count
 _COUNT_PATTERN = re.compile(rb'\s*\{\s*"count":\s*\d{1,18}(?=\s*,)')
 BAD_ANSWER = "BadAnswer"  # the answer is not in PD's form
+OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message is the id that the member has told
+NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member has told no id
+MAX_ID_LENGTH = 40
 # With this header a member answers from its own memory, without asking the leader (docs/facts/tikv.md 1.1).
 LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 Members = Callable[[], Awaitable[Mapping[str, str]]]
@@ -92,11 +95,21 @@ class PdClient:
         api: str = PD_API,
         deadline_s: float | None = None,
         count_only: bool = False,
+        cluster_id: str = "",
     ) -> PdAnswer:
-        """Return the first decisive answer, else the last one. `path` begins below `api`."""
+        """Return the first decisive answer, else the last one. `path` begins below `api`.
+
+        Args:
+            cluster_id: A member gets the request only right after it has told this id.
+        """
         answer = NO_MEMBER
         members = await self.members()
         for name in sorted(members, key=lambda n: (n != self._last, n)):
+            if cluster_id and (objection := await self._check_member(name, members[name], cluster_id, deadline_s)):
+                answer = objection
+                if answer.error == OTHER_CLUSTER:
+                    return answer
+                continue
             answer = await self.ask_member(
                 name, members[name], method, api + path, body, deadline_s=deadline_s, count_only=count_only
             )
@@ -104,6 +117,16 @@ class PdClient:
                 self._last = name
                 return answer
         return answer
+
+    async def _check_member(self, member: str, url: str, cluster_id: str, deadline_s: float | None) -> PdAnswer | None:
+        """Return None if a member tells this cluster id; else the answer that stands for a request to it."""
+        answer = await self.ask_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
+        found = read_cluster_id(answer.body)
+        if not found:
+            return PdAnswer(member, error=NO_CLUSTER_ID, message=answer.failure.removeprefix(f"{member}: "))
+        if found != cluster_id:
+            return PdAnswer(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
+        return None
 
     async def ask_member(
         self,

@@ -13,11 +13,14 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from grpclib.client import Channel, UnaryUnaryMethod
+from grpclib.const import Status
+from grpclib.exceptions import GRPCError
 
 from console.boundary.protobuf import build_messages
 from console.model.consistency import Ending
 from console.model.platform import PlatformError
 
+from .cluster_identity import ClusterIdentity
 from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel
 from .pd_client import PdClient
 from .region_route import RegionRoute, ask_region
@@ -39,7 +42,8 @@ _RAW_MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 4 key_not_in_region Empty, 5 epoch_not_match Empty,"
         "8 store_not_match Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool,"
+        "35 cluster_id uint64",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetAnswer": f"{_ANSWER_FIELDS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes, 6 for_cas bool",
@@ -91,11 +95,19 @@ class RawClient:
         self._pd = pd
         self._find_endpoint = find_endpoint
         self._tls = tls
+        self._identity = ClusterIdentity(pd, "")
         self._regions: list[RegionRoute] = []
         self._channels: dict[int, tuple[str, Channel]] = {}
         self._locks: dict[int, asyncio.Lock] = {}
         self._refreshes: set[asyncio.Task[RegionRoute | None]] = set()
         self.sent = Counter[str]()  # counts the requests by store
+
+    def bind(self, identity: ClusterIdentity) -> None:
+        """Serve only this cluster. Each request carries its id, and routes are taken only from its PD.
+
+        An old TiKV ignores the id, but refuses a request whose route is not its own.
+        """
+        self._identity = identity
 
     def list_stores(self, key: bytes) -> list[int]:
         """Return the stores that are known to hold a key."""
@@ -213,6 +225,10 @@ class RawClient:
         known = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
         if known is not None:  # the stores know their leader sooner than PD
             return known
+        try:
+            await self._identity.prove()
+        except PlatformError:
+            return None
         self._regions = [region, *(r for r in self._regions if not (r.holds(region.start) or region.holds(r.start)))]
         return region
 
@@ -233,6 +249,7 @@ class RawClient:
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
         context = {"region_id": region.id, "region_epoch": region.epoch, "peer": peer, **(flags or {})}
+        context["cluster_id"] = int(self._identity.cluster_id or 0)  # a store checks any but 0
         try:
             name, channel = await self.connect(store)
         except PlatformError as error:
@@ -246,6 +263,9 @@ class RawClient:
             if self._channels.get(store, ("", None))[1] is channel:
                 self._channels.pop(store)[1].close()  # the store may come back at another port
             _try_next_peer(region, store)
+            if _is_id_refused(error):
+                await self._identity.note_refusal(name)
+                return RawResult(Ending.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
             return RawResult(Ending.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
         if answer.HasField("region_error"):
             if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
@@ -277,6 +297,12 @@ class RawClient:
                 return self._channels[store]
         except OSError as error:
             raise PlatformError(f"{place}: {describe_call_error(error)}", away=True) from error
+
+
+def _is_id_refused(error: Exception) -> bool:
+    if not isinstance(error, GRPCError):
+        return False
+    return error.status is Status.INVALID_ARGUMENT and "cluster id" in (error.message or "")
 
 
 def _add_value(result: RawResult, answer: Any) -> RawResult:

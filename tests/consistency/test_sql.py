@@ -31,6 +31,7 @@ from console.settings import Settings, SqlSettings
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.storage import Database
+from console.tikv.cluster_identity import ClusterIdentity
 
 from .test_recorder import keep_advancing
 
@@ -109,6 +110,24 @@ def build_lab() -> WorldLab:
     return WorldLab(world, LoopClock(world.spec.epoch))
 
 
+def build_client(settings: SqlSettings) -> SqlClient:
+    lab = build_lab()
+    return SqlClient(lab, "a", settings, ClusterIdentity(lab.pd, ""))
+
+
+def test_no_statement_goes_to_the_tidb_of_another_cluster(server: SqlStandIn) -> None:
+    async def play() -> None:
+        lab = build_lab()
+        ticking = asyncio.create_task(keep_advancing(lab))
+        cluster = ClusterIdentity(lab.pd, "7")
+        server.intercept = pytest.fail
+        result = await SqlClient(lab, "a", SqlSettings(), cluster).put(b"k", b"v")
+        assert (result.ending, cluster.is_gone) == (Ending.NOT_DONE, True)
+        ticking.cancel()
+
+    run_in_virtual_time(play())
+
+
 def run_check(folder: Path, server: SqlStandIn) -> CheckState:
     async def play() -> CheckState:
         lab, db = build_lab(), Database.open_in_memory(folder)
@@ -172,7 +191,7 @@ def test_only_a_conflict_tells_that_a_commit_was_not_done(
         return statement
 
     async def play() -> None:
-        client = SqlClient(build_lab(), "a", SqlSettings("checker", "env:OF_TIDB"))
+        client = build_client(SqlSettings("checker", "env:OF_TIDB"))
         await client.create_tables([b"a"])
         server.intercept = fail
         assert (await client.put(b"k", b"1")).ending is ending
@@ -251,7 +270,7 @@ def test_a_failed_login_names_its_remedy_and_no_password(
         raise error
 
     async def play() -> None:
-        await SqlClient(build_lab(), "a", SqlSettings(password="密码-2026")).check_reach()
+        await build_client(SqlSettings(password="密码-2026")).check_reach()
 
     monkeypatch.setattr(aiomysql, "connect", refuse)
     with pytest.raises(PlatformError, match=re.escape(remedy)) as raised:

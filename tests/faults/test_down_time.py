@@ -10,6 +10,7 @@ import pytest
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments.runs.experiment import run_experiment
 from console.faults.kind import TargetGoneError
+from console.faults.pd.control import list_evicted_stores
 from console.faults.platform import get_platform
 from console.model.experiment import Status
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -43,6 +44,40 @@ def test_it_is_refused_before_anything_changes(stores: int, target: str, seconds
             refusal = await session.operations.inject(InjectionRequest("stop", target, {"down_time": seconds}))
             assert refusal == Refusal("NOT_HERE", reason)
             assert read_settings(get_world_lab(session).world) == ("30m0s", set())
+
+    run_in_virtual_time(play())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 40}), ("long-absence", {})])
+def test_a_tikv_that_would_rewrite_its_file_is_refused(
+    monkeypatch: pytest.MonkeyPatch, kind: str, params: dict
+) -> None:
+    monkeypatch.setattr("console.sim.wire.pd.views.PD_VERSION", "7.1.6")
+
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+            await session.wait_until(lambda: session.now() > 3, 10)
+            refusal = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
+            assert "this fault needs TiKV 7.4" in str(refusal)
+            assert read_settings(get_world_lab(session).world) == ("30m0s", set())
+
+    run_in_virtual_time(play())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("kind", "params"), [("stop", {"down_time": 60}), ("long-absence", {}), ("eviction", {})])
+def test_a_revert_changes_nothing_in_another_cluster(kind: str, params: dict) -> None:
+    async def play() -> None:
+        async with open_virtual_session(1, cluster=ClusterSpec(stores=4)) as session:
+            lab = get_world_lab(session)
+            await session.wait_until(lambda: session.now() > 3, 10)
+            (injection,) = await session.operations.inject(InjectionRequest(kind, "tikv1", params))
+            lab.world.pd.id += 1
+            before = read_settings(lab.world)[0], dict(lab.world.stores[1].config), await list_evicted_stores(lab)
+            (revert,) = await session.operations.revert_injections([injection.id], "the test")
+            assert (revert.outcome, "the cluster was replaced" in revert.detail) == (Outcome.COMPLETE, True)
+            assert before == (read_settings(lab.world)[0], lab.world.stores[1].config, await list_evicted_stores(lab))
 
     run_in_virtual_time(play())
 

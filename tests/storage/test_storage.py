@@ -9,11 +9,12 @@ import sqlite3
 import stat
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from console.model.fault import Injection, InjectionEvent, InjectionState, Target
+from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit
 from console.storage.diary import list_minutes
 from console.storage.journal import Journal, OvertakenError
@@ -264,3 +265,14 @@ async def test_whoever_only_looks_takes_nothing_from_a_process_that_writes(tmp_p
     third = await Database.open(path)
     assert len(await third.fetch_rows("SELECT * FROM labs")) == 1
     await third.close()
+
+
+async def test_a_secret_is_in_no_file_after_the_revert(tmp_path: Path) -> None:
+    db = await Database.open(tmp_path / "own" / "console.db")
+    journal = Journal(db, "lab/1")
+    injection = replace(build_injection(), undo={UNTIL_REVERTED: ["--password=hunter2"]})
+    await journal.begin(injection)
+    await journal.move(injection, InjectionEvent.WITHDRAWN)
+    holding = [file.name for file in (tmp_path / "own").glob("console.db*") if b"hunter2" in file.read_bytes()]
+    await db.close()
+    assert not holding

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from console.boundary.shapes import read_mapping
+from console.boundary.shapes import read_list, read_mapping
 from console.consistency.order import CheckOrder
 from console.faults.lab import Lab, read_loop_time
+from console.faults.pd import admin as pd_admin
+from console.model.finite_number import parse_whole
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import pluralize
@@ -47,7 +49,7 @@ class _Order:
 class SettlingJudge(Judge):
     """Waits until PD lists no more faulty regions than before, leaders are back and the resolved timestamp moves.
 
-    The state before the faults is the measure, since learners of TiFlash or an uneven placement may be intended.
+    The state before the faults is the measure, since learners or an uneven placement may be intended.
     """
 
     oracle = Oracle.SETTLED
@@ -74,15 +76,19 @@ class SettlingJudge(Judge):
                     raise
             else:
                 first = first or now
-                troubles = self._list_troubles(now, first)
+                troubles = self._list_troubles(now)
+                is_standing = self._follows_resolved and now.resolved <= first.resolved
+                # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
+                if is_standing and not (is_late and self._order.through_sql):
+                    troubles.append("the resolved timestamp stands still")
                 if not troubles:
-                    return OracleResult(self.oracle, 0, self._describe_success(waited_s))
+                    return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_standing=is_standing))
                 if is_late:
                     return OracleResult(self.oracle, len(troubles), f"after {waited_s:.0f} s, {'; '.join(troubles)}")
             await asyncio.sleep(POLL_S / self._order.speed)
 
-    def _list_troubles(self, now: _Order, first: _Order) -> list[str]:
-        """Return what has not settled. `first` is the first look after the faults."""
+    def _list_troubles(self, now: _Order) -> list[str]:
+        """Return the replicas and leaders that have not settled."""
         troubles = []
         for check, trouble in _TROUBLE_BY_CHECK.items():
             count = now.regions_by_check[check]
@@ -93,12 +99,12 @@ class SettlingJudge(Judge):
             fewest = min(counts, key=counts.__getitem__)
             most = max(counts, key=counts.__getitem__)
             troubles.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
-        if self._follows_resolved and now.resolved <= first.resolved:
-            troubles.append("the resolved timestamp stands still")
         return troubles
 
-    def _describe_success(self, waited_s: float) -> str:
+    def _describe_success(self, waited_s: float, *, is_standing: bool) -> str:
         resolved = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
+        if is_standing:
+            resolved = "was not measured: it stands still, as it does behind the lock of a transaction"
         return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved}"
 
     async def _read_order(self) -> _Order:
@@ -112,9 +118,21 @@ class SettlingJudge(Judge):
         }
         if not leaders:
             raise PlatformError("PD does not list its stores")
+        if any(row["engine"] for row in stores):
+            counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
         answer = await self._lab.pd.ask_any("GET", "/min-resolved-ts")
         resolved = read_mapping(answer.body).get("min_resolved_ts")
         return _Order(counts, leaders, resolved if isinstance(resolved, int) else 0)
+
+    async def _count_learners(self, stores: set[int]) -> int:
+        """Return the learners on these stores. PD's own count includes every region with a replica on TiFlash."""
+        listed = read_list(read_mapping(await pd_admin.ask(self._lab, "GET", "/stores")).get("stores"))
+        rows = [(read_mapping(row.get("store")), read_mapping(row.get("status"))) for row in map(read_mapping, listed)]
+        return sum(
+            parse_whole(status.get("learner_count")) or 0
+            for store, status in rows
+            if parse_whole(store.get("id")) in stores
+        )
 
     async def _count_regions(self, check: str) -> int:
         answer = await self._lab.pd.ask_any("GET", f"/regions/check/{check}", count_only=True)

@@ -10,12 +10,11 @@ from typing import NamedTuple
 
 from console.consistency.order import CheckOrder
 from console.faults.lab import Lab
-from console.faults.pd import admin as pd_admin
 from console.model.component import Role
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import join_words, pluralize
-from console.tikv.pd_client import read_cluster_id
+from console.tikv.cluster_identity import ask_cluster_id
 from console.tikv.timestamp_client import convert_to_wall
 
 from .judge import Judge, OracleClients
@@ -48,10 +47,7 @@ class TimestampJudge(Judge):
         self._last_failure = "no member is known"
 
     async def prepare(self) -> None:
-        cluster_id = read_cluster_id(await pd_admin.ask(self._lab, "GET", "/members"))
-        if not cluster_id.isdecimal() or int(cluster_id) >= 2**64:
-            raise PlatformError("PD does not tell the id of its cluster")
-        self._cluster_id = int(cluster_id)
+        self._cluster_id = int(self._order.cluster_id or await ask_cluster_id(self._lab.pd))
         self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
 
     async def watch(self) -> None:

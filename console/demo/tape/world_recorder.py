@@ -25,7 +25,7 @@ from console.sim.physics.store.raw_data import RawAnswer
 from console.sim.physics.store.store import StoreNode
 from console.sim.wire.listener import PortState
 from console.sim.wire.reachability import find_port_state
-from console.sim.wire.tikv.raw_service import format_response, parse_request
+from console.sim.wire.tikv.raw_service import check_cluster_id, format_response, parse_request
 from console.storage import Database
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
@@ -66,6 +66,7 @@ class WorldRawClient(RawClient):
         await asyncio.sleep(one_way_s)
         while not self._is_open(channel):  # noqa: ASYNC110  (the world has no events to await)
             await asyncio.sleep(POLL_PERIOD_S)
+        check_cluster_id(request, world.pd.id)
         world.raw.serve(channel.id, parse_request(method, request), answers.append)
         await asyncio.sleep(one_way_s + (0.0 if answers else COMMIT_S))
         while not (self._is_open(channel) and answers):  # noqa: ASYNC110
@@ -90,7 +91,8 @@ class _WorldTimestampClient(TimestampClient):
     async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
         await asyncio.sleep(ROUND_TRIP_S)
         pd = self._lab.advance_world().pd
-        assert cluster_id == pd.id
+        if cluster_id != pd.id:
+            raise PlatformError(f"{member}: mismatch cluster id")
         timestamp = pd.timestamps.allocate(pd.members[member])
         if timestamp is None:
             raise PlatformError(f"{member} does not lead PD")

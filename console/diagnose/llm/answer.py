@@ -50,7 +50,7 @@ def check_complete(message: Message) -> None:
     """Raise DiagnosisError if the message ended early."""
     if message.stop_reason == "refusal":
         raise DiagnosisError("the model declined to answer")
-    if message.stop_reason == "max_tokens":
+    if message.stop_reason in ("max_tokens", "model_context_window_exceeded"):
         raise DiagnosisError(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
     if message.stop_reason is None:
         raise DiagnosisError("the answer ended early; the text so far is kept")

@@ -30,6 +30,7 @@ from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
+from console.faults.pd.admin import expect_cluster
 from console.faults.scratch.evidence import format_place, read_ruined_logs
 from console.faults.scratch.record import ScratchRecord
 from console.model.cluster import Cluster
@@ -51,6 +52,7 @@ from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import Database, audit, runs, runs_begun
 from console.tikv.canary import Canary
+from console.tikv.cluster_identity import ask_cluster_id
 
 from .evidence import collect_evidence, read_versions
 from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
@@ -76,6 +78,7 @@ class SessionContext:
         self._watched_since = session.now() if watched_since is None else watched_since
         self._was_armed = actor.disarmed == ""
         self._canary = Canary()
+        self._canary_cluster = ""  # the id of the cluster that holds its records
         self._toolkit = chaoslib_runner.ToolkitProcess(experiment.raw, experiment.runtime)
         self._controls = '"controls"' in json.dumps(experiment.raw, default=str)
 
@@ -155,12 +158,20 @@ class SessionContext:
             await self._toolkit.apply_controls(level, scope, step.path if step is not None else "", state)
 
     async def write_canary(self) -> tuple[bool | None, str]:
-        failure = await self._canary.write(LabCanaryAccess(self._actor.lab))
-        return (not failure if self._canary.has_client and self._actor.lab.can_execute else None), failure
+        lab = self._actor.lab
+        try:
+            self._canary_cluster = await ask_cluster_id(lab.pd)
+        except PlatformError as error:
+            failure = f"the canary could not be written: {error}"
+        else:
+            with expect_cluster(self._canary_cluster):
+                failure = await self._canary.write(LabCanaryAccess(lab))
+        return (not failure if self._canary.has_client and lab.can_execute else None), failure
 
     async def read_canary(self) -> tuple[bool | None, str]:
-        answer = await self._canary.read(LabCanaryAccess(self._actor.lab))
-        await self._canary.remove(LabCanaryAccess(self._actor.lab))
+        with expect_cluster(self._canary_cluster):
+            answer = await self._canary.read(LabCanaryAccess(self._actor.lab))
+            await self._canary.remove(LabCanaryAccess(self._actor.lab))
         return answer
 
     async def start_check(self) -> CheckState | Refusal:

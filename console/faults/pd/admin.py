@@ -2,20 +2,46 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from console.faults.lab import Lab
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
+from console.tikv.cluster_identity import ClusterIdentity
 
 ORDER_TIMEOUT_S = 4.0  # a request may have to wait for a new leader
 # A member answers so while PD changes its leader, and the same request succeeds a few seconds later.
 _LEADERLESS_ERRORS = ("ErrRedirect", "ErrLeaderNil", "ErrNotBootstrapped", "ErrServerNotStarted")
+_expected_cluster = ContextVar("expected_cluster", default="")
+
+
+@contextlib.contextmanager
+def expect_cluster(cluster_id: str) -> Iterator[None]:
+    """Let every write of a block, and of the tasks that it starts, first prove this id. An empty one proves nothing."""
+    token = _expected_cluster.set(cluster_id)
+    try:
+        yield
+    finally:
+        _expected_cluster.reset(token)
+
+
+def build_identity(lab: Lab) -> ClusterIdentity:
+    """Return the identity of the cluster that `expect_cluster` has named."""
+    return ClusterIdentity(lab.pd, _expected_cluster.get())
 
 
 async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
-    """Return the decoded answer; `path` is relative to PD's API. Raises PlatformError (`missing` for a 404)."""
-    answer = await lab.pd.ask_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    """Return the decoded answer; `path` is relative to PD's API. Raises PlatformError (`missing` for a 404).
+
+    A request that changes something raises ClusterReplacedError in another cluster than the expected one.
+    """
+    if method == "GET":
+        answer = await lab.pd.ask_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    else:
+        answer = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if answer.ok:
         return answer.body
     is_away = answer.status in (0, PROXY_AWAY) or any(name in answer.text for name in _LEADERLESS_ERRORS)

@@ -71,6 +71,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a PD member which this console can reach."""
 
     outlives_instance: ClassVar[bool] = True
+    writes_to_cluster: ClassVar[bool] = True
     works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:

@@ -14,7 +14,13 @@ from typing import Any, Final
 from console.boundary.shapes import read_mapping
 from console.faults.kind import Check, SettingsUndo
 from console.faults.lab import Lab
-from console.faults.store_status import finish_all, list_running, read_raft_settings, write_raft_settings
+from console.faults.store_status import (
+    finish_all,
+    list_running,
+    read_raft_settings,
+    require_volatile_settings,
+    write_raft_settings,
+)
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.platform import PlatformError
@@ -49,6 +55,7 @@ async def plan_down_time(
             f"a repair needs a spare store: {pluralize(len(staying), 'store')} would stay for {replicas} replicas; "
             f"start the cluster with {replicas + len(targets)} stores"
         )
+    await require_volatile_settings(lab, staying)
     values = await asyncio.gather(*(_read_store(lab, store) for store in staying))
     stores = {store.service: each for store, each in zip(staying, values, strict=True)}
     return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}

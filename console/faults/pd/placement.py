@@ -43,6 +43,7 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
     """The base of kinds that need a reachable PD with placement rules enabled, which is PD's default."""
 
     outlives_instance: ClassVar[bool] = True
+    writes_to_cluster: ClassVar[bool] = True
     works_everywhere: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:

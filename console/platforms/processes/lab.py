@@ -59,8 +59,7 @@ class ProcessLab(Lab, ProcessControl):
 
     platform = "processes"
     option: str  # names it on a command line
-    cluster_id = ""  # empty until PD has told it
-    id_failure = "no PD member runs"  # why PD has not told it, with the remedy
+    id_failure = "no PD member runs"  # why PD has not told the cluster id, with the remedy
     shells: Mapping[str, Shell]  # by host
     needs_root = False  # to signal and start its servers
     sees_all_users = False  # `allow` looks beyond the users of an earlier consent

@@ -41,6 +41,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     """A second store that announces the address of the first one; PD must refuse it."""
 
     outlives_instance: ClassVar[bool] = True
+    writes_to_cluster: ClassVar[bool] = True
     spec = FAULTS[FaultWord.DUPLICATE_STORE].done_by(
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
@@ -102,6 +103,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     """A fault that damages one of eight canary records."""
 
     outlives_instance: ClassVar[bool] = True
+    writes_to_cluster: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CORRUPT_RECORD].done_by(
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )

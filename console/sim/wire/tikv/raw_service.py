@@ -12,7 +12,8 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from grpclib.const import Cardinality, Handler
+from grpclib.const import Cardinality, Handler, Status
+from grpclib.exceptions import GRPCError
 from grpclib.server import Server, Stream
 
 from console.boundary.protobuf import build_messages
@@ -33,7 +34,8 @@ MESSAGES = build_messages(
         "Error": "1 message string, 2 not_leader NotLeader, 3 region_not_found Empty, 4 key_not_in_region Empty,"
         "5 epoch_not_match Empty, 7 stale_command Empty, 8 store_not_match Empty, 15 disk_full Empty",
         "Pair": "1 error Empty, 2 key bytes, 3 value bytes",
-        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool",
+        "Context": "1 region_id uint64, 2 region_epoch Epoch, 3 peer Peer, 12 replica_read bool, 17 stale_read bool,"
+        "35 cluster_id uint64",
         "RawGet": "1 context Context, 2 key bytes",
         "RawGetResponse": f"{_ERRORS}, 3 value bytes, 4 not_found bool",
         "RawPut": "1 context Context, 2 key bytes, 3 value bytes",
@@ -99,6 +101,12 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
 }
 
 
+def check_cluster_id(asked: Any, own_id: int) -> None:
+    """Raise GRPCError for a request that names another cluster, as TiKV does (docs/facts/tikv.md)."""
+    if asked.context.cluster_id not in (0, own_id):
+        raise GRPCError(Status.INVALID_ARGUMENT, "the cluster id of the request does not match the TiKV cluster")
+
+
 def parse_request(call: str, asked: Any) -> RawRequest:
     """Return the request in the message of a call."""
     context = asked.context
@@ -141,6 +149,7 @@ class RawService:
     async def _answer(self, name: str, stream: Stream[Any, Any]) -> None:
         if (asked := await stream.recv_message()) is None:
             return
+        check_cluster_id(asked, self._clock.world.pd.id)
         await stream.send_message(format_response(name, asked, await self._serve(parse_request(name, asked))))
 
     async def _serve(self, request: RawRequest) -> RawAnswer:

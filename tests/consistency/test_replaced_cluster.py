@@ -1,0 +1,123 @@
+"""Test that a check and a load write nothing into a cluster that has replaced their own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import asdict, replace
+
+from console.consistency import recorder
+from console.consistency.keys import split_ranges
+from console.consistency.order import CheckOrder, build_order
+from console.demo.tape.virtual_session import run_in_virtual_time
+from console.demo.tape.world_lab import WorldLab
+from console.demo.tape.world_recorder import WorldLoad, WorldRawClient, WorldRecorder
+from console.model.consistency import Ending, Verdict
+from console.model.own_load import LoadPhase
+from console.own_load.order import LoadOrder
+from console.settings import Settings
+from console.storage import Database
+from console.storage.check_keys import add_keys
+from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
+
+from .test_recorder import keep_advancing
+from .test_sql import build_lab
+
+pytestmark = pytest.mark.thorough
+
+
+def run_in_world(play: Callable[[WorldLab], Awaitable[Any]]) -> Any:
+    async def advance_meanwhile() -> Any:
+        lab = build_lab()
+        ticking = asyncio.create_task(keep_advancing(lab))
+        try:
+            return await play(lab)
+        finally:
+            ticking.cancel()
+
+    return run_in_virtual_time(advance_meanwhile())
+
+
+def order_check(lab: WorldLab, db: Database) -> CheckOrder:
+    return replace(build_order(lab, db.path, Settings(), "run", 3), cluster_id=str(lab.world.pd.id))
+
+
+def replace_cluster(lab: WorldLab) -> None:
+    """Make the world another cluster with the same addresses and routes, and no keys."""
+    lab.world.pd.id += 1
+    lab.world.raw.committed.clear()
+
+
+@pytest.mark.parametrize("writer", ["check", "load"])
+def test_a_writer_ends_with_one_line_and_no_verdict(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str
+) -> None:
+    monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
+
+    async def play(lab: WorldLab) -> Any:
+        db = Database.open_in_memory(tmp_path)
+        if writer == "check":
+            states = WorldRecorder(lab, db, order_check(lab, db)).follow_states()
+            while (await anext(states)).judgement.checked < 30:
+                continue
+        else:
+            states = WorldLoad(lab, db, LoadOrder(**asdict(order_check(lab, db)), rate=20, records=9)).follow_states()
+            while (await anext(states)).phase is not LoadPhase.RUNNING:
+                continue
+        replace_cluster(lab)
+        last = [state async for state in states][-1]
+        assert (lab.world.raw.committed, await db.fetch_rows("SELECT 1 FROM check_keys")) == ({}, [])
+        await db.close()
+        return last
+
+    last = run_in_world(play)
+    assert last.trouble.startswith("the cluster was replaced")
+    assert last.trouble.count("replaced") == 1
+    assert writer == "load" or last.judgement.verdict is Verdict.NOT_TESTED
+
+
+def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:
+    async def play(lab: WorldLab) -> None:
+        db = Database.open_in_memory(tmp_path)
+        order = replace(order_check(lab, db), only_removes=True)
+        await add_keys(db, order.lab, order.run, order.parts, order.cluster_id)
+        replace_cluster(lab)
+        lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
+        last = [state async for state in WorldRecorder(lab, db, order).follow_states()][-1]
+        assert (last.is_cluster_gone, len(lab.world.raw.committed)) == (True, 1)
+        assert not await db.fetch_rows("SELECT 1 FROM check_keys")
+        await db.close()
+
+    run_in_world(play)
+
+
+def test_another_cluster_is_not_split() -> None:
+    async def play(lab: WorldLab) -> None:
+        regions = len(lab.world.raw.raft.regions)
+        with pytest.raises(ClusterReplacedError):
+            await split_ranges(lab.pd, ClusterIdentity(lab.pd, "7"), 3)
+        assert len(lab.world.raw.raft.regions) == regions
+
+    run_in_world(play)
+
+
+def test_a_store_that_refuses_the_id_ends_the_work_while_pd_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def list_no_members() -> dict[str, str]:
+        return {}
+
+    async def play(lab: WorldLab) -> None:
+        cluster = ClusterIdentity(lab.pd, str(lab.world.pd.id))
+        client = WorldRawClient(lab)
+        client.bind(cluster)
+        await client.read_region(b"key")
+        replace_cluster(lab)
+        monkeypatch.setattr(lab.pd, "members", list_no_members)
+        assert (await client.put(b"key", b"1")).ending is Ending.NOT_DONE
+        with pytest.raises(ClusterReplacedError, match="refuses the id"):
+            cluster.raise_if_replaced()
+
+    run_in_world(play)

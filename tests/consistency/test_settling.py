@@ -1,0 +1,65 @@
+"""Test that the oracle `unsettled` demands nothing that TiFlash or a TiDB may rightly prevent."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from console.consistency.oracles.settling import SettlingJudge
+from console.consistency.order import build_order
+from console.demo.tape.virtual_session import run_in_virtual_time
+from console.model.oracles import OracleResult
+from console.settings import Settings
+from console.tikv.pd_client import PdAnswer
+from console.tikv.timestamp_client import LOGICAL_BITS
+
+from .test_sql import build_lab
+
+
+def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, through_sql: bool = False) -> OracleResult:
+    """Return the result after so many learners have appeared."""
+
+    async def play() -> OracleResult:
+        lab = build_lab()
+        began = lab.read_wall()
+        learners = {"tikv": 0, "tiflash": 0}
+
+        async def answer(_method: str, path: str, **_: Any) -> PdAnswer:
+            stores = [
+                {
+                    "store": {
+                        "id": number,
+                        "state_name": "Up",
+                        "labels": [{"key": "engine", "value": engine}] * (number > 1),
+                    },
+                    "status": {"learner_count": count},
+                }
+                for number, (engine, count) in enumerate(learners.items(), 1)
+            ]
+            resolved = int(1000 * (lab.read_wall() if advances else began)) << LOGICAL_BITS
+            count = sum(learners.values()) if path.endswith("learner-peer") else 0
+            return PdAnswer("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
+
+        lab.pd.ask_any = lambda method, path, *_, **__: answer(method, path)
+        order = replace(build_order(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
+        oracle = SettlingJudge(order, lab, None)
+        await oracle.prepare()
+        learners.update(tikv=on_tikv, tiflash=on_tiflash)
+        return await oracle.conclude()
+
+    return run_in_virtual_time(play())
+
+
+@pytest.mark.thorough
+def test_only_learners_on_tikv_count() -> None:
+    assert (settle(on_tiflash=1).breaches, settle(on_tikv=1).breaches) == (0, 1)
+
+
+@pytest.mark.thorough
+def test_a_standing_timestamp_is_not_measured_beside_a_tidb() -> None:
+    assert settle(advances=False).breaches == 1
+    result = settle(advances=False, through_sql=True)
+    assert (result.breaches, "not measured" in result.message) == (0, True)
