@@ -39,6 +39,8 @@ MAX_JUDGING_S = 5.0  # a symptom that one vantage point sees alone is certain af
 LAST_CONFIG = "slow"  # the part of PD's configuration that is asked for last, after the checks of regions
 DETECTION_S = 0.75  # the detectors look twice a second while nothing happens
 SETTLED_S = 4.0  # seconds after which a session's own start no longer delays it
+MAX_SIMULATED_STORES = 100  # that share a process with the screen
+MAX_SIMULATED_ZONES = 9
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 read_only_option = click.option("--read-only", is_flag=True, help="Refuse every injection, with exit 3.")
@@ -201,6 +203,18 @@ def cluster_options(command: F) -> F:
                 help="Run the simulation so many times as fast as real time.",
             ),
             click.option(
+                "--stores",
+                type=click.IntRange(3, MAX_SIMULATED_STORES),
+                metavar="N",
+                help="With --sim: simulate so many stores.",
+            ),
+            click.option(
+                "--zones",
+                type=click.IntRange(1, MAX_SIMULATED_ZONES),
+                metavar="N",
+                help="With --sim: spread the stores over so many zones.",
+            ),
+            click.option(
                 "--blind",
                 is_flag=True,
                 help="Diagnose without the platform's events; it tells only whether a server runs.",
@@ -211,6 +225,17 @@ def cluster_options(command: F) -> F:
     return command
 
 
+def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | None) -> tuple[int, int]:
+    """Return the numbers of stores and zones to simulate. Raises CommandError."""
+    from console.session.options import SIMULATED_STORES
+
+    if not sim and (stores or zones):
+        raise CommandError(f"{'--stores' if stores else '--zones'} needs --sim", ExitCode.USAGE)
+    if stores and zones and zones > stores:
+        raise CommandError(f"--zones {zones} needs at least {zones} stores, not {stores}", ExitCode.USAGE)
+    return stores or max(SIMULATED_STORES, zones or 0), zones or 0
+
+
 def build_options(
     *,
     project: str | None = None,
@@ -219,6 +244,8 @@ def build_options(
     sim: bool | None = None,
     seed: int | None = None,
     speed: float = 1.0,
+    stores: int | None = None,
+    zones: int | None = None,
     blind: bool = False,
     simulate: bool = False,
     **more: Any,
@@ -232,6 +259,7 @@ def build_options(
 
     if pd and (sim or project):
         raise CommandError("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
+    stores, zones = read_simulated_size(sim=sim, stores=stores, zones=zones)
     try:
         settings = load_settings()
     except SettingsError as error:
@@ -255,6 +283,8 @@ def build_options(
         address=address or docker_host or "",
         seed=seed,
         speed=speed,
+        stores=stores,
+        zones=zones,
         blind=blind,
         simulate=simulate,
         settings=settings,

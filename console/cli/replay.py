@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 @click.option(
     "--without", default="", metavar="A,B", help="Hide what these sources saw: docker, probe, pd or workload."
 )
-@click.option("--reveal", is_flag=True, help="Show the injected faults, and score the diagnosis.")
+@click.option("--reveal", is_flag=True, help="Show the secret faults too, and score the diagnosis.")
 @click.option(
     "--speed", type=Number(0.25, 60), default=1.0, help="Play the record so many times as fast as it was recorded."
 )

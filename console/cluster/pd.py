@@ -298,6 +298,7 @@ def _build_pd_store(
         engine=_read_text(row.get("engine")) or "",
         network_scores=_read_network_scores(row.get("net_slow")),
         status_address=_read_text(row.get("status_addr")) or "",
+        zone=_read_text(row.get("zone")) or "",
     )
 
 

@@ -18,6 +18,7 @@ from console.cli.common import (
     Seconds,
     build_options,
     cluster_options,
+    read_simulated_size,
     run_async,
     run_session,
     start_session,
@@ -235,7 +236,10 @@ def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -
 
     from .tape.virtual_session import play_demo
 
-    played = play_demo(script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout)
+    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
+    played = play_demo(
+        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
+    )
     click.echo("SIMULATED cluster, played without waiting")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("the rules diagnose here; the model is asked on the screen, and on a lab", err=True)
@@ -349,7 +353,10 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
-    played = play_demo(script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout)
+    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
+    played = play_demo(
+        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
+    )
     if played.code != ExitCode.OK:
         raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played)}", played.code)
     write_tape(path, lambda progress: record_demo(path, script, played, form, progress))

@@ -96,7 +96,7 @@ def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
         delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.usual_ms)} ms)"
         return f"{who} get {latest} ops/s, but an operation takes {delay}."
     if waits.is_slow(waits.worst_ms):
-        return f"{who} kept their throughput, but an operation took up to {format_figure(waits.worst_ms)} ms."
+        return f"{who} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
     if load.intervals < RECENT_INTERVALS:
         return ""
     return f"{who} feel nothing and get {latest} ops/s." if is_open else f"{who} felt nothing."

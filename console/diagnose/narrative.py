@@ -15,6 +15,7 @@ from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.crash import SILENT_END
 from console.model.diagnosis import LASTED_BLANK, Contest, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
+from console.model.region_health import count_leaders
 from console.model.text import format_duration, join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
@@ -269,8 +270,8 @@ def _tell_store_response(
     left = found.get(Symptom.LEADERS_LEFT)
     if left is not None:
         yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
-    elif lasts and pd is not None and pd.leaders is not None:
-        yield f"PD still counts {pluralize(pd.leaders, 'leader')} on it." if pd.leaders else "It leads no region."
+    elif lasts and pd is not None and (leaders := count_leaders(cluster, pd)) is not None:
+        yield f"PD still counts {pluralize(leaders, 'leader')} on it." if leaders else "It leads no region."
     if lasts and pd is not None and pd.state in ("Disconnected", "Down"):
         yield f"PD calls it {pd.state}."
 

@@ -22,6 +22,7 @@ class JudgedIncident:
 
     incident: Incident
     diagnosis: Diagnosis
+    is_felt_elsewhere: bool = False  # clients have suffered meanwhile, from another incident alone
 
 
 CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
@@ -98,7 +99,7 @@ class DiagnosisPipeline:
             start = self._known_starts.get(incident.id)
             is_elsewhere = not _is_felt(incident) and any(_is_felt_during(other, incident) for other in felt)
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
-            judged = JudgedIncident(incident, diagnosis)
+            judged = JudgedIncident(incident, diagnosis, is_elsewhere)
             touched = touched or judged != previous
             self._judged[incident.id] = judged
         self._open_incidents = sum(j.incident.ended is None for j in self._judged.values())

@@ -60,6 +60,7 @@ def _down(word: str) -> Ailment:
 DEAD = _down("dead")
 FROZEN = _down("frozen")
 SILENT = _down("silent")
+STOPPING = Ailment("stopping")  # it was asked to end, and may still serve
 CUT_OFF = Ailment("cut off", "entirely", Links.ALL, LinkState.CUT)
 IMPAIRED = Ailment("impaired")  # also for every fault without a row below
 UNSEEN = Ailment("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
@@ -80,7 +81,7 @@ _AILMENT_BY_FAULT: Mapping[str, Ailment] = {
     FaultWord.ISOLATE_PD: Ailment("cut off", "from PD", Links.PD, LinkState.CUT),
     FaultWord.ISOLATE_PEERS: Ailment("cut off", "from peers", Links.PEERS, LinkState.CUT),
     FaultWord.ONE_WAY: Ailment("cut off", "one way", Links.PEERS, LinkState.CUT),
-    FaultWord.ISOLATE_CLIENTS: Ailment("cut off", "to clients", Links.CLIENTS, LinkState.CUT),
+    FaultWord.ISOLATE_CLIENTS: Ailment("cut off", "from clients", Links.CLIENTS, LinkState.CUT),
     FaultWord.DNS: Ailment("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
     FaultWord.LOSS: Ailment("lossy", "network", Links.ALL, LinkState.LOSSY),
     FaultWord.FLAPPING: Ailment("flapping", "network", Links.ALL, LinkState.LOSSY),

@@ -173,6 +173,7 @@ class PdStore(Struct, frozen=True):
     engine: str = ""  # "tiflash" for a columnar replica
     network_scores: Mapping[int, int] = EMPTY_MAPPING  # slow scores of its links by the other store's id, above 1
     status_address: str = ""  # of its status port, as the store told PD; it may not be reachable from here
+    zone: str = ""  # its label of that name
 
 
 class StoreMetrics(Struct, frozen=True):

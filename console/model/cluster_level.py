@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING
 
 from .cluster import Cluster, Store
 from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
-from .component_health import Condition, is_load_running, judge_components, list_failing
+from .component_health import (
+    MAX_EVENT_DELAY_S,
+    Condition,
+    is_down,
+    is_load_running,
+    judge_components,
+    list_failing,
+    list_silent,
+)
 from .consistency import CHECKED_COMPONENT
 from .finite_number import parse_whole
 from .incident import Incident
@@ -135,6 +143,8 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Troubl
     if is_unobservable(cluster):
         errors = (s.error for s in cluster.sources.values() if not s.ok and s.error)
         reason = describe_console_delay(cluster) or next(errors, "") or "no store has been heard of"
+        if not is_console_delayed(cluster) and _is_majority_only_unheard(cluster):
+            reason = "most stores do not answer the console in time, though PD hears them"
         return [Trouble(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
     named = {component for i in list_open(incidents) for component in i.components}
     lost = find_lost_majority(cluster)
@@ -185,8 +195,8 @@ def count_well(cluster: Cluster, role: Role) -> int | None:
 def is_unobservable(cluster: Cluster) -> bool:
     """Return whether the console cannot tell how the cluster is.
 
-    That is so while the console itself is starved and gets no answers in time, none of its sources works, no component
-    was heard of, or no store is known: PD members alone serve no client.
+    That is so while the console itself is starved and gets no answers in time, none of its sources works, a majority is
+    silent to the console alone, no component was heard of, or no store is known: PD members alone serve no client.
     """
     sources = [s for s in cluster.sources.values() if s.name != "ycsb"]
     if (is_console_starved(cluster) and not has_fresh_answers(cluster)) or (
@@ -196,6 +206,8 @@ def is_unobservable(cluster: Cluster) -> bool:
     traits = cluster.traits
     if traits.is_proxied and not any(s.ok for s in sources if s.name == traits.source or s.name in cluster.members):
         return True  # every answer comes through one server
+    if _is_majority_only_unheard(cluster):
+        return True
     stores = judge_components(cluster, Role.STORE)
     members = judge_components(cluster, Role.PD)
     if cluster.t <= MIN_HEARD_S or not (stores or members):
@@ -203,10 +215,30 @@ def is_unobservable(cluster: Cluster) -> bool:
     return not stores or all(h.condition is Condition.UNKNOWN for h in (*stores, *members))
 
 
+def _is_majority_only_unheard(cluster: Cluster) -> bool:
+    """Return whether a majority counts as lost only for want of answers, and the console may be to blame for that."""
+    role = find_lost_majority(cluster)
+    if role is None:
+        return False
+    is_delayed = is_console_delayed(cluster)
+    unheard = {name for name in list_silent(cluster) if is_delayed or _has_beaten_since_silence(cluster, name)}
+    components = judge_components(cluster, role)
+    return sum(h.condition is Condition.LOST and h.name not in unheard for h in components) * 2 <= len(components)
+
+
+def _has_beaten_since_silence(cluster: Cluster, name: str) -> bool:
+    """Return whether a store that PD calls Up has sent a heartbeat after its port fell silent."""
+    pd = cluster.stores[name].pd if name in cluster.stores else None
+    silent_since = cluster.get_port_probe(name).down_since
+    if pd is None or pd.state != "Up" or pd.beat_at is None or silent_since is None:
+        return False
+    return pd.beat_at > silent_since + MAX_EVENT_DELAY_S
+
+
 def has_fresh_answers(cluster: Cluster) -> bool:
     """Return whether every store, and more than half of PD's members, answered a moment ago: then the state of the
-    cluster is known, however late a busy machine lets the console look."""
-    stores = [_find_last_answer(cluster, s) for s in cluster.stores.values()]
+    cluster is known, however late a busy machine lets the console look. A store that is down owes no answer."""
+    stores = [_find_last_answer(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
     members = [max((p.last_ok or 0.0 for p in cluster.get_probes(n).values()), default=0.0) for n in cluster.members]
     oldest = cluster.t - FRESH_S
     is_pd_heard = not members or sum(t >= oldest for t in members) * 2 > len(members)

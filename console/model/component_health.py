@@ -100,7 +100,12 @@ def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
     store = cluster.stores.get(name)
     is_missed_by_pd = store is not None and store.pd is not None and store.pd.state in ("Disconnected", "Down")
     is_lost = is_missed_by_pd and judge_store(cluster, name).condition is Condition.LOST
-    return is_lost or _judge_instance(cluster, name) is not None
+    return is_lost or is_down(cluster, name)
+
+
+def is_down(cluster: Cluster, name: str) -> bool:
+    """Return whether the platform states that the instance of a component does not run."""
+    return _judge_instance(cluster, name) is not None
 
 
 def judge_member(cluster: Cluster, name: str) -> ComponentHealth:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from typing import Any, Final
@@ -111,6 +111,7 @@ class InjectionRequest:
     limit: int | None = None  # a blast radius narrower than the console's own; never wider
 
 
+SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
 DETACHED_OWNER = "detached"
 ASKED_FOR = "asked for"  # the reason of a revert that the operator asked for
 DURATION_OVER = "its duration is over"  # the reason of a revert that nobody asked for
@@ -234,6 +235,18 @@ class Injection:
     def host(self) -> str:
         """The host on which it acts, where the lab has several."""
         return str(self.undo.get("host", ""))
+
+
+def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
+    """Return the injections of each request, oldest first: the targets of one request are planned together."""
+    requests = list[list[Injection]]()
+    for injection in sorted(injections, key=lambda each: each.began_wall):
+        first = requests[-1][0] if requests and injection.began_wall else None
+        if first and first.kind == injection.kind and injection.began_wall - first.began_wall < SAME_REQUEST_S:
+            requests[-1].append(injection)
+        else:
+            requests.append([injection])
+    return requests
 
 
 @dataclass(frozen=True, slots=True)

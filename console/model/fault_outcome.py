@@ -9,6 +9,8 @@ from .view import Timer, View
 
 UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
 NOT_NAMED = "not named"
+NOT_INJECTED = "not injected"
+DURING_ANOTHER = "during another fault"
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +18,7 @@ class FaultOutcome:
     """One fault, or one incident without a fault, and what was measured of it."""
 
     title: str
-    detected_s: float | None  # None if it was not detected, or began before the session
+    detected_s: float | None  # None if it was not detected, or nobody knows when it began
     pd_noticed_s: float | None
     clients: str  # what they felt, in a few words
     is_injected: bool
@@ -29,6 +31,8 @@ class FaultOutcome:
         """How soon it was seen, in a few words."""
         if self.began_before_session:
             return "there before the session"
+        if not self.is_injected:
+            return NOT_INJECTED
         if self.is_unnamed:
             return NOT_NAMED
         return "not seen" if self.detected_s is None else f"seen in {self.detected_s:.1f} s"
@@ -41,11 +45,12 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
     title = timer.title
     if not timer.injection and diagnosis is not None and title.startswith(UNANNOUNCED_PREFIX):
         title = f"{diagnosis.fault} {diagnosis.component}"
+    is_timed = bool(timer.injection) and not timer.before
     return FaultOutcome(
         title=title,
-        detected_s=None if timer.detected is None or timer.before else max(0.0, timer.detected - timer.zero),
-        pd_noticed_s=None if timer.pd_noticed is None or timer.before else max(0.0, timer.pd_noticed - timer.zero),
-        clients=account.summarize(is_final=not timer.running),
+        detected_s=None if timer.detected is None or not is_timed else max(0.0, timer.detected - timer.zero),
+        pd_noticed_s=None if timer.pd_noticed is None or not is_timed else max(0.0, timer.pd_noticed - timer.zero),
+        clients=DURING_ANOTHER if timer.is_felt_elsewhere else account.summarize(is_final=not timer.running),
         is_injected=bool(timer.injection),
         is_in_force=timer.running and timer.reverted is None,
         began_before_session=timer.before,

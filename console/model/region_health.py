@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-from .cluster import Cluster, PdRegion
+from .cluster import Cluster, PdRegion, PdStore
 from .component import natural_sort_key
 from .component_health import is_unable_to_lead
 
@@ -112,15 +112,28 @@ def is_list_current(cluster: Cluster) -> bool:
     return listed.total == cluster.regions.total and all(leaders[pd.id] == (pd.leaders or 0) for pd in counts)
 
 
-def judge_regions(cluster: Cluster) -> list[RegionHealth]:
+def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
+    """Return how many regions PD names a store as the leader of. Its list of them is newer than its count."""
+    listed = cluster.region_list
+    if listed.is_whole and is_list_current(cluster):
+        return sum(region.leader == store.id for region in listed.regions)
+    return store.leaders
+
+
+def judge_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) -> list[RegionHealth]:
     """Judge all regions in the order of their keys.
 
     Where they are too many to list, judge the troubled, hot and moving ones, the worst first.
+
+    Args:
+        lost_stores: The stores that take no part in their Raft groups; by default those that are unable to lead.
     """
     listed = cluster.region_list
     names = _map_store_names(cluster)
     holders = {store for region in listed.regions for store in (*region.voters, *region.learners)}
-    lost = {store for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
+    if lost_stores is None:
+        lost_stores = {names[store] for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
+    lost = {store for store, name in names.items() if name in lost_stores}
     rules = cluster.config.get("rules", {}).get("replicas")
     judged = [_judge_region(r, names, lost, rules if isinstance(rules, int) else 0) for r in listed.regions]
     if listed.is_whole:

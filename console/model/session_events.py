@@ -86,6 +86,7 @@ class Refused:
     selector: str
     refusal: Refusal
     tried: float | None = None  # when its fault was tried, if it was, and was then taken back as failed
+    attempts: Sequence[Injection] = ()  # those of its injections that had begun by then
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The story that a view tells: its causes, the ailing components, the clients' course, and the one state of it all.
 
-Header, map, chart, timer and diagnosis all draw from the same story, so that none of them contradicts another.
+The header, every pane and the regions all draw from the same story, so that none of them contradicts another.
 """
 
 from __future__ import annotations
@@ -9,19 +9,22 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 
-from .ailments import DEAD, RECOVERING, UNSEEN, Ailment, get_ailment, read_ailment
+from .ailments import DEAD, RECOVERING, STOPPING, UNSEEN, Ailment, get_ailment, read_ailment
 from .client_account import build_account
 from .client_course import ClientCourse, trace_clients
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
-from .component_health import judge_components
+from .component_health import is_unable_to_lead, judge_components
 from .consistency import Verdict
-from .diagnosis import Diagnosis
+from .diagnosis import SEVERITIES, Diagnosis
 from .incident import Incident
+from .region_health import RegionHealth, judge_regions
 from .text import format_duration
 from .view import View
 from .vocabulary import FaultWord
+
+_ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
 
 
 class Harm(IntEnum):
@@ -68,6 +71,16 @@ class Story:
     course: ClientCourse
     client_state: State | None  # None while no measured client suffers
     state: State
+    lost: frozenset[str]  # the servers that take no part in their Raft groups
+    is_unknown: bool  # the console cannot observe the cluster, so the story has no cause and no ailment
+
+    def raise_severity(self, severity: str) -> str:
+        """Return the severity of the gravest open cause, which is never below the state."""
+        if self.state.harm >= Harm.STALLED:
+            return "critical"
+        if self.state.harm is Harm.SLOWED or self.lost:
+            return max(severity, "warning", key=SEVERITIES.index)
+        return severity
 
 
 class _LastStory:
@@ -80,13 +93,25 @@ def build_story(view: View) -> Story:
     """Return the story of a view."""
     if _LastStory.told is not None and _LastStory.told[0] is view:
         return _LastStory.told[1]
-    causes = _list_open_causes(view)
-    ailments = {} if view.level is Level.BLIND else _find_ailments(view.cluster, causes)
+    is_unknown = view.level is Level.BLIND
+    causes = () if is_unknown else _list_open_causes(view)
+    ailments = {} if is_unknown else _find_ailments(view.cluster, causes)
     course = trace_clients(view.cluster, view.incidents)
-    client_state = _judge_clients(view.cluster, course, causes)
-    story = Story(causes, ailments, course, client_state, _judge_state(view, causes, ailments, client_state))
+    client_state = None if is_unknown else _judge_clients(view.cluster, course, causes)
+    state = _judge_state(view, causes, ailments, client_state)
+    lost = frozenset(
+        name
+        for name, ailment in ailments.items()
+        if (ailment.is_lost and ailment.is_sure) or is_unable_to_lead(view.cluster, name)
+    )
+    story = Story(causes, ailments, course, client_state, state, lost, is_unknown)
     _LastStory.told = (view, story)
     return story
+
+
+def judge_story_regions(view: View) -> list[RegionHealth]:
+    """Judge the regions of a view: a store that its story has lost leads none, whatever PD still lists."""
+    return judge_regions(view.cluster, build_story(view).lost)
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
@@ -119,8 +144,14 @@ def _find_ailments(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, A
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
                 continue  # it is the data, the host, or PD as a whole
             ailment = _choose_ailment(cause, name, shown.get(name))
+            if diagnosis.fault in _ORDERLY_ENDS and ailment.is_lost and _is_running(cluster, name):
+                ailment = STOPPING
             ailments[name] = ailment if cause.incident.sure else replace(ailment, is_sure=False)
     return ailments
+
+
+def _is_running(cluster: Cluster, name: str) -> bool:
+    return name in cluster.instances and cluster.instances[name].state == "running"
 
 
 def _choose_ailment(cause: OpenCause, name: str, shown: Ailment | None) -> Ailment:

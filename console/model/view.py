@@ -10,7 +10,7 @@ from .client_account import ClientAccount
 from .cluster import EMPTY_MAPPING, Cluster
 from .cluster_level import Level
 from .diagnosis import Diagnosis, DiagnosisRun
-from .fault import Availability, Fault, Injection, Revert
+from .fault import Availability, Fault, Injection, InjectionState, Revert
 from .incident import Incident
 
 SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated cluster
@@ -99,6 +99,7 @@ class Timer:
     incident: str = ""  # its id, once there is one
     is_unnamed: bool = False  # the diagnosis of its incident is unknown, or not the injected fault
     clients: ClientAccount | None = None  # what they felt; None while the timer runs
+    is_felt_elsewhere: bool = False  # what clients felt meanwhile belongs to another cause
 
     @property
     def detected(self) -> float | None:
@@ -283,6 +284,11 @@ class View:
     def active(self) -> tuple[Injection, ...]:
         """Injections with an effect that may still be in the system."""
         return tuple(i for i in self.injections if i.state.live)
+
+    @property
+    def begun(self) -> tuple[Injection, ...]:
+        """The active injections without those that still wait for their turn."""
+        return tuple(i for i in self.active if i.state is not InjectionState.INTENT)
 
 
 @dataclass(frozen=True, slots=True)

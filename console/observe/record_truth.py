@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from console.model.observation import LAB, Observation
@@ -25,6 +25,7 @@ _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
     (r"\btbf\b|\bhtb\b", FaultWord.BANDWIDTH),
     (r"leader/(resign|transfer)", FaultWord.LEADER_TRANSFER),
 )
+_TIMES_BY_KIND = {"injected": ("applied",), "revert": ("ended",), "reverted": ("ended", "removed")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,9 @@ class RecordedInjection:
     began: float  # in seconds on the record's clock
     ended: float | None = None  # None if the record ends first
     command: str = ""  # the injector's command, if it wrote nothing else
+    details: Mapping[str, Any] = field(default_factory=dict)  # its line, if that is an object
+    applied: float | None = None  # when the injector had finished
+    removed: float | None = None  # when the revert had removed it
 
 
 def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInjection, ...]:
@@ -53,10 +57,12 @@ def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInject
         if obs.kind == "inject":
             injections.append(_parse_injection(obs))
             ids.append(injection_id)
-        elif obs.kind in ("revert", "reverted"):
+            continue
+        for name in _TIMES_BY_KIND.get(obs.kind, ()):
             for index, injection in enumerate(injections):
-                if ids[index] == injection_id and injection.ended is None:
-                    injections[index] = replace(injection, ended=round(obs.t, 2))
+                if ids[index] == injection_id and getattr(injection, name) is None:
+                    time: dict[str, Any] = {name: round(obs.t, 2)}
+                    injections[index] = replace(injection, **time)
                     break
     return tuple(injections)
 
@@ -64,7 +70,9 @@ def list_injections(observations: Iterable[Observation]) -> tuple[RecordedInject
 def _parse_injection(obs: Observation) -> RecordedInjection:
     began = round(obs.t, 2)
     if isinstance(obs.data, Mapping):
-        return RecordedInjection(obs.data.get("kind", obs.data.get("fault")), obs.data.get("target"), began)
+        return RecordedInjection(
+            obs.data.get("kind", obs.data.get("fault")), obs.data.get("target"), began, details=obs.data
+        )
     text = str(obs.data)
     fault = next((f for pattern, f in _FAULT_PATTERNS if re.search(pattern, text)), None)
     words = [extract_service_name(w) for w in text.split() if re.search(r"(pd|tikv)\d+|ycsb", w)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from console.diagnose.pipeline import JudgedIncident
@@ -11,7 +11,7 @@ from console.diagnose.signatures import load_signatures
 from console.model.client_account import build_account
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisRun
-from console.model.fault import Injection
+from console.model.fault import Injection, group_by_request
 from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
@@ -21,7 +21,7 @@ from .game_master import HIDDEN_NAME
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident, list_affected_components
 
 STARTUP_S = 8.0  # an incident found while the console starts was there before
-SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
+MAX_NAMED_TARGETS = 2
 
 
 class DetectionTiming:
@@ -70,11 +70,12 @@ class DetectionTiming:
         reopened = {each.incident.id for each in judged if each.incident.ended is None}
         final = {key: timer for key, timer in final.items() if key not in reopened}
         timers = dict(final)
-        for injection in _list_first_of_requests(started):
-            if injection.id not in final:
-                zero = injection.called or 0.0
+        for request in group_by_request(self._list_dated(injections)):
+            injection = min(request, key=lambda i: math.inf if i.called is None else i.called)
+            if injection.called is not None and injection.id not in final:
+                zero = injection.called
                 timer = known.get(injection.id) or Timer("", zero, before=not zero, injection=injection.id)
-                timers[injection.id] = self._follow_injection(timer, injection, judged)
+                timers[injection.id] = self._follow_request(timer, injection, request, judged)
         explained = {timer.incident for timer in timers.values()}
         for each in judged:
             incident = each.incident
@@ -86,14 +87,28 @@ class DetectionTiming:
                 )
         for key in timers.keys() - final.keys():
             timers[key] = _add_outcome(_add_diagnosis(timers[key], diagnosis, cluster.t), cluster)
+        elsewhere = {each.incident.id for each in judged if each.is_felt_elsewhere}
+        faults = [timer for timer in timers.values() if timer.injection]
+        for key in timers.keys() - final.keys():
+            timers[key] = replace(timers[key], is_felt_elsewhere=_is_felt_elsewhere(timers[key], faults, elsewhere))
         self.timers = tuple(sorted(timers.values(), key=lambda timer: timer.zero))
 
-    def _list_started(self, injections: Sequence[Injection]) -> list[Injection]:
-        dated = (replace(i, called=self._began_at[i.id]) if i.id in self._began_at else i for i in injections)
-        return [i for i in dated if i.called is not None]
+    def list_fault_marks(self) -> list[tuple[float, str]]:
+        """Return the chart's mark for each request, from the moment at which it began."""
+        return [(timer.zero, "fault") for timer in self.timers if timer.injection]
 
-    def _follow_injection(self, timer: Timer, injection: Injection, judged: Sequence[JudgedIncident]) -> Timer:
-        title = f"{injection.kind} {injection.place}"
+    def _list_dated(self, injections: Sequence[Injection]) -> list[Injection]:
+        return [replace(i, called=self._began_at[i.id]) if i.id in self._began_at else i for i in injections]
+
+    def _list_started(self, injections: Sequence[Injection]) -> list[Injection]:
+        return [i for i in self._list_dated(injections) if i.called is not None]
+
+    def _follow_request(
+        self, timer: Timer, injection: Injection, request: Sequence[Injection], judged: Sequence[JudgedIncident]
+    ) -> Timer:
+        """Return the timer of a request. It times the first injection, and runs until the last one has ended."""
+        places = ",".join(dict.fromkeys(i.place for i in request))
+        title = f"{injection.kind} {places if len(request) <= MAX_NAMED_TARGETS else f'{len(request)} servers'}"
         timer = replace(
             timer,
             title=title,
@@ -102,8 +117,15 @@ class DetectionTiming:
             reverted=self._removed_at.get(injection.id),
         )
         # A fact that comes later may take over what the clients felt first, so the match is made anew each time.
-        timer = _follow_incident(timer, self._find_effect(injection, judged), injection.kind)
-        is_in_force = injection.state.live and timer.reverted is None
+        # A detection that the screen has shown stands, also if its incident ends before it is sure.
+        brief = next((each for each in judged if each.incident.id == timer.incident and each.incident.flicker), None)
+        timer = _follow_incident(timer, self._find_effect(injection, judged) or brief, injection.kind)
+        is_in_force = any(i.state.live and i.id not in self._removed_at for i in request)
+        if len(request) > 1 and timer.recovered is not None:
+            effects = (self._find_effect(i, judged) for i in request if i.called is not None)
+            ends = [each.incident.ended for each in effects if each is not None]
+            is_in_force = is_in_force or None in ends
+            timer = replace(timer, recovered=None if is_in_force else max(end or 0.0 for end in ends))
         return replace(timer, running=timer.running or is_in_force)
 
     def _find_effect(self, injection: Injection, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
@@ -122,6 +144,25 @@ class DetectionTiming:
             if zero - ONSET_TOLERANCE_S <= incident.began <= end + CLOCK_TOLERANCE_S and not is_elsewhere:
                 return True
         return False
+
+
+def _is_felt_elsewhere(timer: Timer, faults: Sequence[Timer], elsewhere: Collection[str]) -> bool:
+    """Return whether what clients felt during a timer belongs to another cause. An injected fault never yields that to
+    an incident which nobody injected.
+
+    Args:
+        elsewhere: The incidents of which the diagnosis says so.
+    """
+    is_beside_fault = any(
+        other is not timer and other.zero < _find_end(timer) and timer.zero < _find_end(other) for other in faults
+    )
+    if timer.injection:
+        return is_beside_fault and timer.incident in elsewhere
+    return is_beside_fault or timer.incident in elsewhere
+
+
+def _find_end(timer: Timer) -> float:
+    return math.inf if timer.running else max(timer.zero, timer.recovered or 0.0, timer.reverted or 0.0)
 
 
 def _is_aftermath(incident: Incident) -> bool:
@@ -150,7 +191,7 @@ def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = ""
     return replace(
         timer,
         incident=incident.id,
-        is_unnamed=not _is_named(judged, kind),
+        is_unnamed=incident.flicker or not _is_named(judged, kind),
         lanes=tuple((v.value, max(seen[v], earliest) if v in seen else None) for v in Vantage),
         pd_noticed=None if notice is None else max(notice, earliest),
         recovered=incident.ended,
@@ -194,13 +235,3 @@ def _has_other_cause(judged: JudgedIncident, injection: Injection) -> bool:
     is_known = injection.kind != HIDDEN_NAME
     is_other = is_known and not is_correct_diagnosis(judged.diagnosis.fault, injection.kind)
     return is_later and bool(judged.incident.facts) and is_other
-
-
-def _list_first_of_requests(started: Sequence[Injection]) -> list[Injection]:
-    """Return the first injection of each request: its targets are planned together, and share one timer."""
-    firsts = list[Injection]()
-    for injection in sorted(started, key=lambda i: (i.called or 0.0, i.began_wall)):
-        is_same_kind = bool(firsts) and firsts[-1].kind == injection.kind and bool(injection.began_wall)
-        if not is_same_kind or abs(injection.began_wall - firsts[-1].began_wall) >= SAME_REQUEST_S:
-            firsts.append(injection)
-    return firsts

@@ -175,7 +175,9 @@ async def _open_simulated(options: Options, why: str) -> Session:
     platform = choose_platform(options.wanted_address)
     seed = options.seed if options.seed is not None else 1
     kube = options.address.startswith(KUBE_SCHEME)
-    server = SimServer(seed=seed, speed=options.speed, engine="27.5", kube=kube)
+    server = SimServer(
+        seed=seed, speed=options.speed, engine="27.5", kube=kube, stores=options.stores, zones=options.zones
+    )
     addresses = await asyncio.to_thread(server.start)
     address = addresses.kubeconfig or addresses.docker_host
     lab_id = f"{EMBEDDED_PREFIX}{uuid.uuid4().hex[:12]}/{addresses.project}"

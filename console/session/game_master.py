@@ -117,8 +117,13 @@ class GameMaster:
             self._secret_ids.add(injection.id)
         if injection.id not in self._secret_ids:
             return injection
-        masked = tuple(Target(HIDDEN_NAME, "", HIDDEN_NAME, "") for _ in injection.targets)
-        return replace(injection, kind=HIDDEN_NAME, targets=masked, params={}, undo={}, note="", verified=())
+        return hide_injection(injection)
+
+
+def hide_injection(injection: Injection) -> Injection:
+    """Return an injection without its kind, targets and details."""
+    masked = tuple(Target(HIDDEN_NAME, "", HIDDEN_NAME, "") for _ in injection.targets)
+    return replace(injection, kind=HIDDEN_NAME, targets=masked, params={}, undo={}, note="", verified=())
 
 
 def _is_playable(entry: FaultEntry) -> bool:

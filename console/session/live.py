@@ -51,6 +51,7 @@ from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
+MAX_MARKS = 60
 CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
 
 
@@ -318,7 +319,7 @@ class Session:
             timeline=self.timeline.events,
             revert=self.operations.progress,
             chapter=self._chapter,
-            marks=tuple(self.operations.marks[-60:]),
+            marks=tuple(sorted([*self.operations.marks, *self.timing.list_fault_marks()])[-MAX_MARKS:]),
             load_on=is_load_running(cluster),
             starting="" if self._has_begun(cluster) else "the first answers",
             record_path=str(components.recording.path) if components.recording else "",

@@ -154,7 +154,9 @@ class Operations:
             done = await self._inject_by_actor(request)
         if isinstance(done, Refusal):
             tried = asked if done.code == "NOT_APPLIED" else None
-            self._tell(Refused(self._now(), request.kind, request.selector, done, tried))
+            begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked)
+            attempts = [i for i in begun if i.id not in self._correlation_ids] if tried is not None else []
+            self._tell(Refused(self._now(), request.kind, request.selector, done, tried, attempts))
         else:
             for injection in done:
                 self._report_injection(injection, asked)
@@ -172,7 +174,6 @@ class Operations:
 
     def _report_injection(self, injection: Injection, asked: float) -> None:
         began = injection.called if injection.called is not None else asked
-        self.marks.append((began, "fault"))
         self._tell(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
 
     def _report_foreign_change(self, before: Injection | None, after: Injection, reason: str) -> None:
@@ -182,7 +183,6 @@ class Operations:
             clock = self._components.clock
             began = max(0.0, now - (clock.wall() - after.began_wall) * clock.speed)
             self._timing.record_beginning(after.id, began)
-            self.marks.append((began, "fault"))
             self._tell(Injected(now, began, after, after, elsewhere=True))
         elif before is not None and after.state.undone and not before.state.undone:
             self._timing.record_removal(after.id, now)

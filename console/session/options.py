@@ -9,6 +9,8 @@ from pathlib import Path
 from console.model.platform import format_kube_address
 from console.settings import Settings, get_state_dir
 
+SIMULATED_STORES = 3
+
 
 @dataclass(frozen=True, slots=True)
 class Options:
@@ -21,6 +23,8 @@ class Options:
     address: str = ""  # of the cluster on its platform; empty for the default one
     seed: int | None = None
     speed: float = 1.0
+    stores: int = SIMULATED_STORES
+    zones: int = 0  # of the simulated cluster
     blind: bool = False
     read_only: bool = False
     detached: bool = False  # injected faults outlive this process, and the watchdog reverts them

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from console.model.cluster import EMPTY_MAPPING
+from console.model.fault import FAR_SIDE, Injection
 from console.model.incident import Incident
 from console.model.observation import LAB, Observation
 from console.model.session_events import (
@@ -26,6 +28,7 @@ from console.model.session_events import (
 from .flight_recorder import Recording
 
 LOG = logging.getLogger(__name__)
+ATTEMPT_KIND = "attempt"  # of the line about an injection that began, and failed or was reverted before it was complete
 
 
 class Sinks:
@@ -61,7 +64,8 @@ class RecordSink:
     def take(self, event: SessionEvent) -> None:
         """Write injections and reverts, also those of other processes; ignore all other events."""
         if isinstance(event, Injected):
-            self._write_observation(event.began, "inject", event.injection)
+            display = _describe_display(event.injection, is_secret=event.shown.kind != event.injection.kind)
+            self._write_observation(event.began, "inject", event.injection, display)
             self._write_observation(event.t, "injected", event.injection)
         elif isinstance(event, RevertBegun):
             for injection in event.injections:
@@ -72,12 +76,27 @@ class RecordSink:
             data = {"kind": event.kind, "target": event.selector, "failed": event.refusal.reason}
             self._recording.write(Observation(event.tried, LAB, "inject", data))
             self._recording.write(Observation(event.t, LAB, "reverted", data))
+            for attempt in event.attempts:
+                display = _describe_display(attempt, is_secret=event.kind != attempt.kind)
+                self._write_observation(attempt.called or event.tried, ATTEMPT_KIND, attempt, display)
+                self._write_observation(event.t, "reverted", attempt)
 
-    def _write_observation(self, t: float, kind: str, injection: Any) -> None:
-        data: dict[str, Any] = {"kind": injection.kind, "target": injection.component, "id": injection.id}
+    def _write_observation(self, t: float, kind: str, injection: Any, more: Mapping[str, Any] = EMPTY_MAPPING) -> None:
+        data: dict[str, Any] = {"kind": injection.kind, "target": injection.component, "id": injection.id, **more}
         if injection.params:
             data["params"] = dict(injection.params)
         self._recording.write(Observation(t, LAB, kind, data))
+
+
+def _describe_display(injection: Injection, *, is_secret: bool) -> dict[str, Any]:
+    """Return what a replay needs besides kind and target to show an injection as the session did."""
+    data = {
+        "planned_at": round(injection.began_wall, 3),
+        "duration_s": round(injection.expires_wall - injection.began_wall, 3),
+        FAR_SIDE: list(injection.far_side),
+        "secret": is_secret,
+    }
+    return {key: value for key, value in data.items() if value}
 
 
 class LogSink:

@@ -38,7 +38,7 @@ from console.sim.wire.docker.profile import ENGINE_PROFILES
 from console.sim.wire.listener import PortListener, PortState
 from console.sim.wire.ports import Ports, find_free_subnet
 
-from .physics.kernel.kernel import ClusterSpec
+from .physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from .physics.store.numbers import STATUS_PORT
 from .wire.kubernetes.server import KubeServer, format_kubeconfig
 
@@ -51,7 +51,6 @@ START_DEADLINE_S = 20.0
 CLOSE_DEADLINE_S = 5.0
 CALL_DEADLINE_S = 10.0
 PD_PORT = 2379
-REGIONS_A_STORE = 4
 MAX_OWN_ADDRESSES = 240  # of one /24 on the loopback
 MAX_FOLDER_LENGTH = 90
 KUBECONFIG_NAME = "kubeconfig"

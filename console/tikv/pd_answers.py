@@ -65,6 +65,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
                 "start": store.get("start_timestamp"),
                 "node_state": store.get("node_state"),
                 "engine": _read_engine(store),
+                **_read_zone(store),
             }
         )
     return rows
@@ -75,6 +76,12 @@ def _reduce_network_scores(value: Any) -> dict[str, int]:
     found = value if isinstance(value, Mapping) else {}
     scores = {str(peer): parse_whole(score) for peer, score in list(found.items())[: caps.MAX_STORES]}
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
+
+
+def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
+    """Return the label `zone` as a part of a store's row; nothing if the store has none."""
+    zone = next((x.get("value") for x in _read_labels(store) if x.get("key") == "zone"), None)
+    return {"zone": str(zone)[:100]} if zone else {}
 
 
 def _read_engine(store: Mapping[str, Any]) -> str | None:

@@ -43,6 +43,9 @@ class LoadState(StrEnum):
     SQL = "by TiDB's own counters"
 
 
+UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s", LoadState.SQL: "statements/s"}
+
+
 def find_last_interval(view: View) -> Interval | None:
     """Return the last reporting interval, or None."""
     intervals = view.cluster.workload.intervals
@@ -106,7 +109,7 @@ def choose_console_word(view: View, failed: bool = False) -> tuple[str, str]:
 
 def has_active_faults(view: View) -> bool:
     """Return whether the kill switch has anything to revert."""
-    return bool(view.active) or is_reverting(view)
+    return view.playback is None and (bool(view.active) or is_reverting(view))
 
 
 def explain_read_only(view: View) -> str:

@@ -20,12 +20,13 @@ STYLE_NAMES = (
     "t", "strong", "dim", "faint", "accent", "head", "ok", "warn", "bad", "act", "info",
     "title", "title-focus", "frame", "frame-focus", "cursor", "cursor-blur", "field", "key", "key-off",
     "badge", "badge-quiet", "chip-ok", "chip-warn", "chip-bad", "chip-act", "chip-info", "chip-quiet",
-    "kill", "kill-idle", "selected", "area", "area-zero",
+    "kill", "kill-idle", "selected", "area", "area-zero", "area-peak",
     "notice-good", "notice-warn", "notice-bad", "notice-info", "alarm",
 )  # fmt: skip
 
 EMPTY_LINE: Line = ()
-_BREAK_PATTERN = re.compile(r"(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w))")  # every blank but that in `24 s`
+# Every blank but those in `24 s` and in `98 % sure`.
+_BREAK_PATTERN = re.compile(r"(?!(?<=%) sure)(?:(?<!\d) | (?!(?:m?s|min|h|%|ops/s)(?!\w)))")
 
 
 @lru_cache(maxsize=4096)

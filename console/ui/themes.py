@@ -74,6 +74,7 @@ CARD_STYLES = {
     **{name: _CHAOS_STYLES[f"c-{name}"] for name in ("dim", "faint", "warn", "act", "info", "area")},
     "t": _CHAOS_STYLES["c-text"],
     "strong": f"bold {_CHAOS_STYLES['c-strong']}",
+    "area-peak": f"reverse {_CHAOS_STYLES['c-area']}",
     "area-zero": _CHAOS_STYLES["c-zero"],
     "chip-bad": f"bold {_CHAOS_STYLES['c-on-kill']} on {_CHAOS_STYLES['c-kill']}",
     "alarm": f"bold {_CHAOS_STYLES['c-on-alarm']} on {_CHAOS_STYLES['c-alarm']}",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.ailments import FROZEN, Ailment, LinkState
 from console.model.cluster import Cluster, Instance, PdStore, Probe
 from console.model.component import Role
-from console.model.component_health import Condition, judge_components
+from console.model.component_health import Condition, judge_component, judge_components
 from console.model.observation import Reach
 from console.model.story import build_story
 from console.model.view import View
@@ -106,10 +106,6 @@ def count_healthy_votes(name: str, cluster: Cluster) -> Span:
     return (f"{good} of {len(votes)}", tone)
 
 
-def _find_worst_tone(*tones: str) -> str:
-    return next((t for t in ("bad", "warn") if t in tones), "t")
-
-
 def choose_ailment_tone(ailment: Ailment) -> str:
     """Return the style of an ailment."""
     if ailment.is_over:
@@ -126,31 +122,22 @@ def choose_ailment_glyph(ailment: Ailment) -> Span:
 
 
 def choose_glyph(view: View, name: str) -> Span:
-    """Return the glyph for a server: that of its ailment, else the worst that a vantage point reports."""
-    if (ailment := build_story(view).ailments.get(name)) is not None:
+    """Return the glyph for a server: that of its ailment, else whether it is known to be well."""
+    story = build_story(view)
+    if (ailment := story.ailments.get(name)) is not None:
         return choose_ailment_glyph(ailment)
-    cluster = view.cluster
-    instance = cluster.instances.get(name)
-    store = cluster.stores.get(name)
-    if name in cluster.members:
-        probe = find_member_probe(cluster, name)
-        reported_tone = count_healthy_votes(name, cluster)[1]
+    if name in view.cluster.members:
+        role = Role.PD
     else:
-        probe = cluster.get_port_probe(name)
-        reported_tone = describe_pd_state(store.pd if store else None)[1]
-    if instance is not None and instance.state == "paused":
-        return ("‖", "warn")
-    docker = describe_instance(instance)[1] if instance is not None else "t"
-    if instance is None and (probe is None or probe.reach is Reach.UNKNOWN) and reported_tone == "dim":
-        return ("○", "dim")
-    tone = _find_worst_tone(docker, describe_probe(probe, view.now)[1], reported_tone)
-    return {"bad": ("✖", "bad"), "warn": ("▲", "warn")}.get(tone, ("●", "ok"))
+        role = view.cluster.instances[name].role if name in view.cluster.instances else Role.STORE
+    is_known = not story.is_unknown and judge_component(view.cluster, name, role).condition is Condition.WELL
+    return ("●", "ok") if is_known else ("○", "dim")
 
 
 def list_injected_kinds(view: View) -> dict[str, str]:
     """Return the kinds that this console has injected, by component."""
     out: dict[str, str] = {}
-    for injection in view.active:
+    for injection in view.begun:
         for target in injection.targets:
             out[target.service] = ",".join(filter(None, (out.get(target.service, ""), injection.kind)))
     return out

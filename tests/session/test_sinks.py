@@ -107,7 +107,7 @@ def test_the_log_has_a_line_for_what_was_done(logged: pytest.LogCaptureFixture) 
 
 
 def test_the_record_has_what_was_done_and_when(tmp_path: Path) -> None:
-    """Only the reveal uses these rows; detection drops their source."""
+    """Only a replay uses these rows; detection drops their source."""
     recording = Recording(tmp_path, "lab", {"started_at": "x"}, megabytes=1)
     sink = RecordSink(recording)
     for event in (
@@ -123,7 +123,7 @@ def test_the_record_has_what_was_done_and_when(tmp_path: Path) -> None:
     late: dict[str, Any] = {"kind": "latency", "target": "tikv1", "id": "x2", "params": {"delay": 50.0}}
     kill = {"kind": "kill", "target": "tikv1", "id": "x1"}
     assert seen == [
-        (10.0, LAB, "inject", late),
+        (10.0, LAB, "inject", {**late, "secret": True}),
         (10.4, LAB, "injected", late),
         (20.0, LAB, "revert", late),
         (20.0, LAB, "revert", kill),

@@ -3,37 +3,57 @@
 from __future__ import annotations
 
 import asyncio
+import tempfile
 from collections.abc import Sequence
-from functools import cache
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+from unittest import mock
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.consistency import CheckRequest
 from console.model.fault import InjectionRequest
 from console.model.view import View
+from console.observe.record import FlightRecord, read_record
+from console.session.components import SessionResources
+from console.session.flight_recorder import Recording
 from console.sim.physics.kernel.kernel import ClusterSpec
 
 SETTLE_S = 12
 
 
 @cache
-def play(*steps: str | int, seed: int = 1, stores: int = 3, blind: bool = False) -> Sequence[View]:
+def play(*steps: str | int, seed: int = 1, stores: int = 3, zones: int = 0, blind: bool = False) -> Sequence[View]:
     """Return a view for each second. A step is seconds to wait, `KIND TARGET`, `revert`, `check` or `check stale`."""
+    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=4 * stores)
+    return run_in_virtual_time(_play_steps(steps, cluster, blind=blind))
 
-    async def run() -> list[View]:
-        views = []
-        cluster = ClusterSpec(seed=seed, stores=stores)
-        async with open_virtual_session(seed, limit=2, blind=blind, cluster=cluster) as session:
-            for number, step in enumerate((SETTLE_S, *steps)):
-                if isinstance(step, int):
-                    for _ in range(step):
-                        await asyncio.sleep(1)
-                        views.append(session.view())
-                elif step == "revert":
-                    session.start_task(f"step {number}", session.operations.revert_all("a test", disarm=False))
-                elif step.startswith("check"):
-                    await session.consistency.start(CheckRequest(stale_reads=step.endswith("stale")))
-                else:
-                    session.start_task(f"step {number}", session.operations.inject(InjectionRequest(*step.split())))
-        return views
 
-    return run_in_virtual_time(run())
+def play_and_record(*steps: str | int, seed: int = 1) -> tuple[Sequence[View], FlightRecord]:
+    """Return a view for each second, and the flight record of their session."""
+    with tempfile.TemporaryDirectory() as folder:
+        recording = Recording(Path(folder), "lab", {}, megabytes=32)
+        with mock.patch(
+            f"{open_virtual_session.__module__}.SessionResources", partial(SessionResources, recording=recording)
+        ):
+            views = run_in_virtual_time(_play_steps(steps, ClusterSpec(seed=seed), blind=False))
+        recording.close()
+        record = read_record(recording.path)
+        return views, replace(record, observations=list(record.observations))
+
+
+async def _play_steps(steps: Sequence[str | int], cluster: ClusterSpec, *, blind: bool) -> list[View]:
+    views = []
+    async with open_virtual_session(cluster.seed, limit=2, blind=blind, cluster=cluster) as session:
+        for number, step in enumerate((SETTLE_S, *steps)):
+            if isinstance(step, int):
+                for _ in range(step):
+                    await asyncio.sleep(1)
+                    views.append(session.view())
+            elif step == "revert":
+                session.start_task(f"step {number}", session.operations.revert_all("a test", disarm=False))
+            elif step.startswith("check"):
+                await session.consistency.start(CheckRequest(stale_reads=step.endswith("stale")))
+            else:
+                session.start_task(f"step {number}", session.operations.inject(InjectionRequest(*step.split())))
+    return views

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from dataclasses import replace as replace_field
 
 import pytest
@@ -37,7 +38,7 @@ def read_inside(text: str) -> str:
     ("fault", "word", "mark", "links"),
     [
         ("isolate-peers", "from peers", "✖", 2),
-        ("isolate-clients", "to clients", "✖", 1),
+        ("isolate-clients", "clients", "✖", 1),
         ("partition", "entirely", "✖", 4),
         ("latency", "slow", "≈", 4),
         ("loss", "lossy", "%", 4),
@@ -78,8 +79,8 @@ async def test_a_cut_between_two_is_marked_on_its_link_and_reverted_by_its_name(
 
 
 @pytest.mark.thorough
-async def test_blind_shows_only_what_the_console_has_found() -> None:
-    assert "◆" not in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
+async def test_blind_hides_the_fault_from_the_diagnosis_and_not_from_the_audience() -> None:
+    assert "◆" in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
 
 
 async def test_a_drill_is_told_neither_the_link_nor_the_state() -> None:
@@ -96,6 +97,54 @@ async def test_six_stores_are_all_shown(size) -> None:
     text = await read_map(await play_to_end("kill tikv4", 3, stores=6), size)
     assert all(f"tikv{n}" in read_inside(text) for n in range(6))
     assert text.count("dead") == 1
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("stores", [4, 5, 6])
+async def test_up_to_six_stores_are_boxes_with_all_their_links(stores) -> None:
+    inside = read_inside(await read_map(await play_to_end(f"partition tikv{stores - 1}", 3, stores=stores)))
+    assert all(re.search(f"[─━] tikv{n}◆? [─━]", inside) for n in range(stores))
+    assert inside.count("✖") == 4
+
+
+@pytest.mark.thorough
+async def test_a_narrow_store_shows_a_star_for_each_leader() -> None:
+    inside = read_inside(await read_map(await play_to_end("kill tikv4", 3, stores=6), (80, 24)))
+    assert [row.count("★") for row in inside.splitlines() if "4 leaders" in row] == [4] * 5
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("size", "keys"), [((160, 48), ()), ((120, 40), ("z",)), ((160, 48), ("z",))])
+async def test_a_large_pane_is_filled_with_a_tile_for_each_region(size, keys) -> None:
+    async with open_app(view=await play_to_end("kill tikv1", 3), size=size) as d:
+        await d.press(*keys)
+        rows = [row[1:-1] for row in read_inside(d.read_text("#topology")).splitlines()]
+    assert len(re.findall("│ +[★·?] +│", "\n".join(rows).replace("│", "││"))) == 3 * 12
+    assert sum(bool(row.strip()) for row in rows) > 0.7 * len(rows)
+    assert max(len(row.strip()) for row in rows) > 0.9 * len(rows[0])
+
+
+@pytest.mark.thorough
+async def test_many_stores_are_grouped_by_the_zones_that_pd_knows() -> None:
+    view = await play_to_end("kill tikv4", 3, stores=10, zones=3)
+    inside = read_inside(await read_map(view))
+    assert all(word in inside for word in ("─ zone-a", "━ zone-b◆", "─ zone-c", "1 dead", "tikv4"))
+    zone_by_id = {store.pd.id: store.pd.zone for store in view.cluster.stores.values()}
+    assert {len({zone_by_id[n] for n in region.voters}) for region in view.cluster.region_list.regions} == {3}
+
+
+@pytest.mark.thorough
+async def test_a_hot_region_is_marked_on_its_leader_and_not_on_the_clients() -> None:
+    inside = read_inside(await read_map(await play_to_end("hot-keys ycsb", 25)))
+    assert inside.count("!") == inside.count("hot region") == 1
+    assert "slowed" in inside
+
+
+@pytest.mark.thorough
+async def test_a_store_that_is_still_shutting_down_keeps_its_leaders() -> None:
+    text = await read_map(await play_to_end("rolling-restart all", 12))
+    assert "stopping" in text
+    assert "no leader" not in text
 
 
 def build_many_stores(count: int, **place) -> View:

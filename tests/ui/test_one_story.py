@@ -1,19 +1,29 @@
-"""Play seeded sequences of faults, and hold what header, map, chart, timer and diagnosis show against each other."""
+"""Play seeded sequences of faults, and hold what the header, the panes and the regions show against each other."""
 
 from __future__ import annotations
 
 import asyncio
 import random
 import re
+from collections.abc import Sequence
 
 import pytest
 
+from console.model.changed_copy import replace
+from console.model.cluster_level import Level, judge_level
+from console.model.fault import InjectionState
+from console.model.fault_outcome import build_outcome
+from console.model.view import View
+from console.observe.record import FlightRecord
+from console.session.replay.playback import ReplaySession
+from console.ui.panes.faults import list_shown_injections
+from console.ui.panes.regions import RegionTable
 from console.ui.panes.timer import format_figure
 from console.ui.widgets.header import Header
 from tests.marks import parametrize_first_quick
 
 from .driving import open_app
-from .playing import play
+from .playing import play, play_and_record
 
 STORE_FAULTS = (
     *("kill", "pause", "stop", "partition", "isolate-peers", "isolate-clients", "isolate-pd"),
@@ -28,7 +38,7 @@ WORD_BY_HEADLINE = {
     r"(\w+) has been losing packets": "lossy",
     r"(\w+) has been in a crash loop": "crash loop",
 }
-PANES = ("topology", "throughput", "timer", "diagnosis")
+PANES = ("topology", "throughput", "timer", "diagnosis", "faults")
 
 
 def choose_steps(seed: int) -> tuple[str | int, ...]:
@@ -55,7 +65,8 @@ def read_box(text: str, name: str) -> str:
     left = rows[top].index(name)
     if name.startswith("pd"):
         return rows[top][left:].partition(" ─ ")[0]
-    return " ".join(row[left - 4 : left + 10] for row in rows[top : top + 5])
+    bottom = next(n for n in range(top, len(rows)) if "┬" in rows[n] or "┯" in rows[n])
+    return " ".join(row[left - 8 : left + 14] for row in rows[top:bottom])
 
 
 def find_seconds(pattern: str, text: str) -> int | None:
@@ -63,8 +74,22 @@ def find_seconds(pattern: str, text: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def check_frame(header: str, topology: str, throughput: str, timer: str, diagnosis: str) -> None:
+def check_frame(header: str, topology: str, throughput: str, timer: str, diagnosis: str, faults: str) -> None:
     story = read_body(diagnosis)
+    check_faults(header, topology, timer, faults)
+    if "STATE UNKNOWN" in header:
+        assert not re.search("[✖‖×≈%▲┃?]", read_body(topology))
+        assert not re.search(r"tikv\d|pd\d", story)
+        assert "seen: " not in timer
+        return
+    if "RECOVERING" in header:
+        assert "No incident" not in story
+    if "STALLED" in header or "MAJORITY LOST" in header:
+        assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
+    if "SLOWED" in header or " LOST" in header:
+        assert " info " not in diagnosis.splitlines()[0]
+    if (rate := re.search(r"clients: ([\d,]+) ops/s", topology)) is not None:
+        assert f" {rate[1]} of the usual" in throughput
     stalled_s = find_seconds(r"clients stalled for (\d+) s", header)
     assert find_seconds(r"clients: stalled for (\d+) s", topology) == stalled_s
     if (told_s := find_seconds(r"Clients have been stalled for (\d+) s", story)) is not None and told_s > 1:
@@ -88,26 +113,160 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"PD noticed [╌ ]*not yet", timer)
 
 
-@pytest.mark.thorough
-@parametrize_first_quick("seed", range(1, 25), longest=range(5, 25))
-async def test_no_pane_contradicts_another_and_nothing_changes_place(seed: int) -> None:
-    views = await asyncio.to_thread(play, *choose_steps(seed), seed=seed)
+def check_faults(header: str, topology: str, timer: str, faults: str) -> None:
+    listed = read_body(faults)
+    for kind, name in re.findall(r"◆ (\S+) (\w+) +(?:in effect|injecting|killed)", listed):
+        assert "FAULT LIVE" in header or "REVERTING" in header
+        assert f"{name}◆" in topology
+        assert kind in timer
+    if "nothing is injected" in listed:
+        assert "◆" not in topology
+        assert "FAULT LIVE" not in header
+
+
+def check_regions(header: str, topology: str, regions: str) -> None:
+    if "STATE UNKNOWN" in header:
+        assert "state of the regions is unknown" in regions
+    elif "LAST CHANGE" in regions and "as of" not in regions:
+        leaderless = len(re.findall("no (?:leader|majority)", read_body(regions)))
+        assert leaderless == (find_seconds(r"(\d+) of 12 regions have no leader", topology) or 0)
+        counts = next(row for row in regions.splitlines() if " leaders " in row)
+        for number, count in enumerate(re.findall(r"\d+", counts)):
+            assert find_seconds(r"(\d+) leader", read_box(topology, f"tikv{number}")) in (None, int(count))
+
+
+def check_outcomes(view: View) -> None:
+    """Hold the line of each earlier fault against the diagnosis of its incident."""
+    for timer in (each for each in view.timers if not each.running and each.incident in view.verdicts):
+        clients = build_outcome(timer, view).clients
+        narrative = view.verdicts[timer.incident].narrative
+        if "Clients felt nothing" in narrative and len(view.timers) == 1:
+            assert clients == "clients felt nothing"
+        if clients == "clients felt nothing":
+            assert not re.search("Clients (stalled|were slowed|got)", narrative)
+
+
+async def check_views(views: Sequence[View]) -> None:
     figures: dict[str, float] = {}
     async with open_app(view=views[0], size=(160, 48)) as driver:
+        await driver.press("r")
+        regions = []
+        for view in views:
+            driver.app.current.show_view(view)
+            await driver.pilot.pause()
+            regions.append(driver.read_text(RegionTable))
+        await driver.press("escape")
         panes = [driver.app.current.query_one(f"#{name}") for name in PANES]
         places = [pane.region for pane in panes]
-        for view in views[3:]:
+        for view, table in zip(views, regions, strict=True):
             driver.app.current.show_view(view)
             await driver.pilot.pause()
             texts = [driver.read_text(Header), *(pane.text_shown for pane in panes)]
             try:
                 check_frame(*texts)
+                check_regions(*texts[:2], table)
+                check_outcomes(view)
             except AssertionError as error:
-                error.add_note("\n".join(texts))
+                error.add_note("\n".join([*texts, table]))
                 raise
             assert [pane.region for pane in panes] == places
-            for timer in (timer for timer in view.timers if format_figure(timer, view.now) != "--"):
+            for timer in view.timers:
+                key = timer.injection or timer.incident
+                if format_figure(timer, view.now) == "--":
+                    assert key not in figures or not timer.incident, "a detection was taken back"
+                    continue
                 figure = float(format_figure(timer, view.now))
-                assert figure >= figures.get(timer.injection or timer.incident, 0.0), "a timer ran back"
-                figures[timer.injection or timer.incident] = figure
+                assert figure >= figures.get(key, 0.0), "a timer ran back"
+                figures[key] = figure
     assert figures
+
+
+async def replay(record: FlightRecord, times: Sequence[float], *, reveal: bool = False) -> list[View]:
+    session = ReplaySession(record, reveal=reveal)
+    await session.build_views(record.duration)
+    views = []
+    for t in times:
+        session.seek(t)
+        views.append(session.view())
+    return views
+
+
+def list_fault_figures(view: View) -> list[tuple[str, str]]:
+    return [(timer.title, format_figure(timer, view.now)) for timer in view.timers if timer.injection]
+
+
+def starve(view: View) -> View:
+    observer = replace(view.cluster.observer, sick_until=view.now + 5, late_ms=3000.0)
+    cluster = replace(view.cluster, observer=observer)
+    return replace(view, cluster=cluster, level=judge_level(cluster, view.incidents))
+
+
+@pytest.mark.thorough
+@parametrize_first_quick("seed", range(1, 25), longest=range(5, 25))
+async def test_no_pane_contradicts_another_and_nothing_changes_place(seed: int) -> None:
+    views = await asyncio.to_thread(play, *choose_steps(seed), seed=seed)
+    await check_views(views[3:])
+
+
+@pytest.mark.thorough
+@parametrize_first_quick("seed", range(1, 7), longest=range(3, 7))
+async def test_a_replay_shows_what_its_audience_saw(seed: int) -> None:
+    views, record = await asyncio.to_thread(play_and_record, *choose_steps(seed), seed=seed)
+    replayed = await replay(record, [view.now for view in views])
+    await check_views(replayed[3::2])
+    for live, shown in zip(views, replayed, strict=True):
+        if all(each.state is InjectionState.VERIFIED for each in live.active) and live.active:
+            assert [(i.kind, i.place) for i in shown.active] == [(i.kind, i.place) for i in live.active]
+    for (title, figure), (live_title, live_figure) in zip(
+        *map(list_fault_figures, (replayed[-1], views[-1])), strict=True
+    ):
+        assert title == live_title
+        assert figure == live_figure or float(figure) == pytest.approx(float(live_figure), abs=0.11)
+
+
+@pytest.mark.thorough
+async def test_a_replay_keeps_a_secret_as_long_as_its_session_did() -> None:
+    _, record = await asyncio.to_thread(play_and_record, "game-master random", 8, "revert", 20)
+    during, after = await replay(record, (18, 39))
+    (revealed,) = await replay(record, (18,), reveal=True)
+    assert during.active[0].kind == during.active[0].component == "hidden"
+    assert after.injections[0].kind == revealed.active[0].kind != "hidden"
+
+
+@pytest.mark.thorough
+async def test_a_rolling_restart_is_one_fault_with_its_progress_also_in_a_replay() -> None:
+    views, record = await asyncio.to_thread(play_and_record, "rolling-restart all", 200)
+    for shown in (views, await replay(record, [view.now for view in views])):
+        running = [view for view in shown if view.active]
+        steps = [words.partition(":")[0] for view in running for _, words in list_shown_injections(view)]
+        assert len(steps) == len(running)
+        assert list(dict.fromkeys(steps))[-3:] == ["4 of 6", "5 of 6", "6 of 6"]
+        assert all(view.timers[0].running and len(view.begun) <= 1 for view in running if view.timers)
+        assert [timer.title for timer in shown[-1].timers] == ["rolling-restart 6 servers"]
+
+
+@pytest.mark.thorough
+async def test_a_crash_loop_counts_its_kills_and_is_marked_from_the_first() -> None:
+    view = (await asyncio.to_thread(play, "crash-loop tikv0", 7))[-1]
+    assert [words for _, words in list_shown_injections(view)] == ["killed 2 of 4 times"]
+    assert view.marks[0][1] == "fault"
+
+
+@pytest.mark.thorough
+async def test_a_starved_console_accuses_nobody_unless_the_platform_does() -> None:
+    silent = [starve(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
+    assert silent[-1].level is Level.BLIND
+    await check_views(silent[10:])
+    assert starve((await asyncio.to_thread(play, "kill tikv1", 20))[-1]).level is not Level.BLIND
+
+
+@pytest.mark.thorough
+async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() -> None:
+    _, record = await asyncio.to_thread(play_and_record, "kill tikv0", 5, "pause pd0", 5, "revert", 40)
+    kept = [obs for obs in record.observations if obs.src != "lab" or obs.data["kind"] == "kill"]
+    (view,) = await replay(replace(record, observations=kept), (record.duration,))
+    async with open_app(view=view, size=(160, 48)) as driver:
+        assert re.search(
+            r"kill tikv0 seen in 0.\d s · clients stalled \d+ s.* ▲ pause pd0 not injected · during another fault",
+            read_body(driver.read_text("#faults")),
+        )

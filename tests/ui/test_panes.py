@@ -108,7 +108,7 @@ async def test_p99_says_that_it_is_since_the_start() -> None:
 @pytest.mark.thorough
 async def test_faults_show_the_time_left_and_what_the_earlier_ones_did() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
-    assert "◆ kill tikv1  verified" in text
+    assert "◆ kill tikv1  in effect" in text
     assert "5 min left" in text
     assert "one of 13 kinds" in text
     assert "kill tikv1  seen in 0.3 s · clients" in await read_pane(fakes.build_ended(), "#faults")
@@ -339,7 +339,7 @@ async def test_nobody_looking_is_not_called_up() -> None:
     blind = fakes.build_blind()
     late = {n: replace(s, ok=False, last_ok=NOW - 30) for n, s in blind.cluster.sources.items()}
     view = replace(blind, cluster=replace(blind.cluster, sources=late))
-    assert (await read_pane(view, "#topology")).count("unknown") == 3
+    assert (await read_pane(view, "#topology")).count("unknown") == 3 + 1, "the stores and the clients"
     text = await read_table(view)
     assert "● tikv0" not in text
     assert "○ tikv0" in text

@@ -29,10 +29,11 @@ from console.observe.supervised_source import run_meanwhile
 from console.own_load.order import LoadOrder
 from console.session.components import SessionResources
 from console.session.live import Session
+from console.session.options import SIMULATED_STORES
 from console.session.wiring import build_session
 from console.settings import Settings
 from console.sim.evaluate.simulated_observer import SimObserver
-from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from console.sim.physics.world import World
 from console.storage import Database
 
@@ -127,10 +128,18 @@ class PlayedDemo:
 
 
 def play_demo(
-    script: Script, seed: int, *, target: str = "", blind: bool = False, detect_s: float = DETECTION_TIMEOUT_S
+    script: Script,
+    seed: int,
+    *,
+    target: str = "",
+    blind: bool = False,
+    detect_s: float = DETECTION_TIMEOUT_S,
+    stores: int = SIMULATED_STORES,
+    zones: int = 0,
 ) -> PlayedDemo:
     """Play a whole demo without waiting; the same arguments give the same result."""
-    return run_in_virtual_time(_play_demo(script, seed, target, blind, detect_s))
+    cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=REGIONS_A_STORE * stores)
+    return run_in_virtual_time(_play_demo(script, cluster, target, blind, detect_s))
 
 
 @asynccontextmanager
@@ -193,8 +202,8 @@ def get_world_lab(session: Session) -> WorldLab:
     return cast("WorldLab", cast("Actor", session.components.actor).lab)
 
 
-async def _play_demo(script: Script, seed: int, target: str, blind: bool, detect_s: float) -> PlayedDemo:
-    async with open_virtual_session(seed, limit=script.blast_radius, blind=blind) as session:
+async def _play_demo(script: Script, cluster: ClusterSpec, target: str, blind: bool, detect_s: float) -> PlayedDemo:
+    async with open_virtual_session(cluster.seed, limit=script.blast_radius, blind=blind, cluster=cluster) as session:
         lines: list[tuple[float, Chapter, str]] = []
         options = PlayOptions(
             lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s

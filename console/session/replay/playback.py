@@ -6,8 +6,9 @@ import asyncio
 import bisect
 import datetime
 import time
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, cast
 
@@ -19,7 +20,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import judge_level
 from console.model.component_health import is_load_running
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
-from console.model.fault import Revert
+from console.model.fault import Injection, Revert
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
 from console.model.text import clean_line
@@ -30,16 +31,15 @@ from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 
 from ..lookups import Lookups
+from .injections import read_courses
 from .judge import find_truth
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # of the event loop at a time, while the frames are built
 MAX_FRAMES = 6000  # 8 kB each; if a record needs more, every second frame is dropped, repeatedly if necessary
 MAX_STEP_S = 5.0  # longest step through a time without observations
-MAX_REVEALED_APART_S = 30.0  # between an injection and the beginning of its incident
 OFFERED_SPEEDS = (0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 READ_ONLY_REASON = "this is a flight record, so nothing can be changed"
-_LAB_MARKS = {"inject": "fault", "reverted": "reverted"}
 
 
 class ShownSession:
@@ -80,6 +80,7 @@ class _Frame:
     judged: tuple[JudgedIncident, ...]
     events: int
     timers: tuple[Timer, ...] = ()
+    injections: tuple[Injection, ...] = ()
 
 
 class ReplaySession(ShownSession):
@@ -91,7 +92,6 @@ class ReplaySession(ShownSession):
     def __init__(self, record: FlightRecord, *, blind: bool = False, reveal: bool = False) -> None:
         self._record = record
         self._blind = blind
-        self._reveal = reveal
         self._pipeline = DiagnosisPipeline(blind=blind, sparse=record.sparse)
         self._timeline = Timeline()
         self._timing = DetectionTiming()
@@ -110,6 +110,9 @@ class ReplaySession(ShownSession):
         self._lab_observations = tuple(record.iterate_source(LAB))
         self.truth = find_truth(self._lab_observations)
         self.started_wall = _read_start_time(record.header)
+        self._courses = read_courses(self._lab_observations, self.started_wall, reveal=reveal)
+        self._change_times = deque(sorted({t for course in self._courses for t in course.times}))
+        self._injections: tuple[Injection, ...] = ()
 
     async def start(self) -> None:
         """Begin to judge the record and to play it."""
@@ -160,10 +163,26 @@ class ReplaySession(ShownSession):
         """Fold and judge the whole record, in short slices of the event loop."""
         for obs in self._record.observations:
             if obs.src != LAB:
+                self._follow_injections(obs.t)
                 changed = not self._record.has_ticks and await self._advance_to(obs.t)
                 self._add_observation(obs, changed)
             await self._yield_to_loop()
+        self._follow_injections(self._record.duration)
         self._add_frame(self._record.duration)
+
+    def _follow_injections(self, until: float) -> None:
+        """Add a frame for each change of an injection up to a time."""
+        while self._change_times and self._change_times[0] <= until:
+            t = self._change_times.popleft()
+            courses = [course for course in self._courses if course.planned <= t]
+            self._injections = tuple(course.build_injection(t) for course in courses)
+            for course, injection in zip(courses, self._injections, strict=True):
+                if course.began == t:
+                    self._timeline.add_event(t, "operator", f"injected {injection.kind} {injection.place}", "act")
+                if course.removed == t:
+                    self._timing.record_removal(injection.id, t)
+                    self._timeline.add_event(t, "operator", f"reverted {injection.kind} {injection.place}", "act")
+            self._add_frame(max(t, self.ready))
 
     async def _advance_to(self, until: float) -> bool:
         """Add the ticks that the record lacks; return whether an incident changed."""
@@ -194,9 +213,10 @@ class ReplaySession(ShownSession):
         self._events = self._timeline.events
         cluster = self._pipeline.cluster
         judged = self._pipeline.judged
-        if not self._frames[-1].timers or judged != self._frames[-1].judged:
-            self._timing.update((), judged, _build_diagnosis_run(judged), cluster)
-        self._frames.append(_Frame(t, cluster, judged, len(self._events), self._timing.timers))
+        last = self._frames[-1]
+        if not last.timers or judged != last.judged or self._injections is not last.injections:
+            self._timing.update(self._injections, judged, _build_diagnosis_run(judged), cluster)
+        self._frames.append(_Frame(t, cluster, judged, len(self._events), self._timing.timers, self._injections))
         self._times.append(t)
         self._version += 1
 
@@ -270,10 +290,12 @@ class ReplaySession(ShownSession):
             blind=self._blind,
             read_only=True,
             read_only_reason=READ_ONLY_REASON,
-            limit=0,
+            injections=frame.injections,
+            limit=sum(injection.state.live for injection in frame.injections),
             incidents=incidents,
             verdicts={j.incident.id: j.diagnosis for j in frame.judged},
-            timers=tuple(self._reveal_fault(timer) for timer in frame.timers),
+            causes=self._timing.find_causes(frame.injections, frame.judged),
+            timers=frame.timers,
             diagnosis=_build_diagnosis_run(frame.judged),
             timeline=self._events[: frame.events],
             playback=Playback(
@@ -287,18 +309,12 @@ class ReplaySession(ShownSession):
         )
 
     def _list_marks(self) -> tuple[tuple[float, str], ...]:
-        """Return the times of the detected incidents, and those of the injections if they are revealed."""
+        """Return the times of the detected incidents and of the injections."""
         marks = [(j.incident.opened, "detected") for j in self._pipeline.judged]
         marks += [(j.incident.ended, "recovered") for j in self._pipeline.judged if j.incident.ended is not None]
-        if self._reveal:
-            marks += [(o.t, _LAB_MARKS[o.kind]) for o in self._lab_observations if o.kind in _LAB_MARKS]
+        marks += [(t, "fault") for t in {course.planned for course in self._courses}]
+        marks += [(t, "reverted") for t in {course.removed for course in self._courses} if t <= self._record.duration]
         return tuple(sorted(marks))
-
-    def _reveal_fault(self, timer: Timer) -> Timer:
-        """Return the timer with the name and the time of the injection, if that is to be revealed and is its cause."""
-        if not self._reveal or not self.truth or abs(self.truth["began_s"] - timer.zero) >= MAX_REVEALED_APART_S:
-            return timer
-        return replace(timer, title=f"{self.truth['fault']} {self.truth['target']}", zero=self.truth["began_s"])
 
     # -- Transport --------------------------------------------------------------------------------------------------
 

@@ -412,6 +412,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
     phases = world.kernel.chance("phases")
     for i in range(spec.stores):
         name = f"tikv{i}"
+        labels = {**spec.build_zone_label(i), "host": name}
         id_ = 1 if i == 0 else i + 3  # 1, 4, 5, ...: PD gives the ids 2 and 3 to the first region
         node = StoreNode(world.kernel, world.engine, id_, name)
         limits = ContainerLimits(
@@ -420,7 +421,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
         container = world.register_container(
             _build_container_name(world, name),
             _find_image(world, "/tikv:"),
-            _build_labels(world, name),
+            {**_build_labels(world, name), **spec.build_zone_label(i)},
             limits,
             node,
             "store",
@@ -432,7 +433,7 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
             f"--advertise-status-addr={name}:20180",
             "--data-dir=/data",
             f"--pd-endpoints={endpoints}",
-            f"--labels=host={name}",
+            "--labels=" + ",".join(f"{key}={value}" for key, value in labels.items()),
         )
         container.ports[STATUS_PORT] = container.ports[STORE_PORT] = 0
         _mount_volume(world, container, name)
@@ -446,8 +447,16 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
         node.start_joined(phases.uniform(0.0, HEARTBEAT_PERIOD_S))
         meta = world.pd.stores.register_store(node)
         meta.last_heartbeat = meta.persisted_heartbeat = world.now
-        meta.labels = {"host": name}
+        meta.labels = labels
         world.pd.stores.update_disk(meta, node)
+
+
+def _place_replicas(region: int, stores: int, zones: int, replicas: int) -> list[int]:
+    """Return the numbers of a region's stores: neighbours, in different zones as far as there are enough."""
+    ring = [(region + k) % stores for k in range(min(stores, 2 * max(zones, replicas)))]
+    if zones:
+        ring.sort(key={n: sum(m % zones == n % zones for m in ring[:k]) for k, n in enumerate(ring)}.__getitem__)
+    return ring[:replicas]
 
 
 def _add_regions(world: World) -> None:
@@ -456,7 +465,7 @@ def _add_regions(world: World) -> None:
     cuts = find_split_keys(spec.records, spec.regions)
     peers_each = min(spec.replicas, len(ids))
     for i in range(spec.regions):
-        chosen = [ids[(i + k) % len(ids)] for k in range(peers_each)]
+        chosen = [ids[n] for n in _place_replicas(i, len(ids), spec.zones, peers_each)]
         region = Region(
             FIRST_REGION_ID + i,
             cuts[i - 1] if i else b"",

@@ -8,6 +8,8 @@
 │    └───────────┼───────────┘    │
 │         clients: served         │
 ╰───── links between stores ──────╯
+
+Boxes that do not fit into one row have a second one below the clients. Its links to PD go round the left side.
 """
 
 from __future__ import annotations
@@ -15,23 +17,30 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from console.model.ailments import Links, LinkState
-from console.ui.styled_text import Line, Span, clip, cut, measure_width
+from console.ui.styled_text import Line, Span, clip, cut, measure_width, wrap
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
-from .nodes import MapContent, Node, find_worse_link, join_labels
+from .cell_grid import CELL_SIZES, draw_cells, fit_grid
+from .nodes import EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
 
 MIN_BOX_WIDTH = 12  # the longest word of an ailment between two walls
-MAX_BOX_WIDTH = 20
+MAX_BOX_WIDTH = 48
 MIN_GAP = 1  # for the mark of a link
 GOOD_GAP = 3
 MAX_GAP = 9
-MIN_ROWS = 8  # PD, its links, the top of a box, regions, status, its bottom, the clients' links, the clients
-MAX_REGION_ROWS = 4
+FRAME_ROWS = 2
+MIN_BOX_ROWS = 4  # its frame, regions and status
+# The rows beside the boxes, for one and for two rows of them: PD, the clients, and their buses.
+OTHER_ROWS = (4, 6)
+MAX_PLAIN_REGION_ROWS = 4  # of cells without any space between them
 MAX_STEM_ROWS = 3
 RING_COLUMNS = 2
+RAIL_COLUMNS = 2  # for the links of the second row to PD
 RING_TITLE = " links between stores "
+RAIL_TITLE = " to PD "
 _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
 _HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that ails, so that it stands out without colour too
 
@@ -40,6 +49,7 @@ _HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that ails, so that it
 class BoxPlan:
     """The sizes of a map of boxes."""
 
+    in_row: int  # boxes side by side
     width: int  # of a box
     gap: int
     left: int
@@ -52,74 +62,129 @@ class BoxPlan:
     @property
     def box_rows(self) -> int:
         """The rows of a box, with its status and its frame."""
-        return self.region_rows + self.detail_rows + 3
+        return self.region_rows + self.detail_rows + 1 + FRAME_ROWS
 
+    @property
+    def lefts(self) -> list[int]:
+        """The first column of each box of a row."""
+        return [self.left + n * (self.width + self.gap) for n in range(self.in_row)]
 
-def count_boxes(columns: int) -> int:
-    """Return how many boxes fit side by side."""
-    return (columns - RING_COLUMNS + MIN_GAP) // (MIN_BOX_WIDTH + MIN_GAP)
+    @property
+    def centres(self) -> list[int]:
+        """The middle column of each box of a row."""
+        return [left + self.width // 2 for left in self.lefts]
 
 
 def plan_boxes(content: MapContent, columns: int, rows: int) -> BoxPlan | None:
-    """Return the sizes that use the room best; None if the boxes do not fit."""
-    count = len(content.nodes)
-    spare = rows - MIN_ROWS
-    if not 0 < count <= count_boxes(columns) or spare < 0:
+    """Return the sizes that use the room best, for one row of boxes or else for two; None if the boxes do not fit."""
+    return _plan_tiers(content, columns, rows, 1) or _plan_tiers(content, columns, rows, 2)
+
+
+def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> BoxPlan | None:
+    in_row = math.ceil(len(content.nodes) / tiers)
+    rail = RAIL_COLUMNS * (tiers - 1)
+    room = columns - RING_COLUMNS - rail
+    spare = rows - OTHER_ROWS[tiers - 1] - tiers * MIN_BOX_ROWS
+    if not 0 < in_row <= (room + MIN_GAP) // (MIN_BOX_WIDTH + MIN_GAP) or spare < 0:
         return None
-    room = columns - RING_COLUMNS
-    width = max(MIN_BOX_WIDTH, min(MAX_BOX_WIDTH, (room + GOOD_GAP) // count - GOOD_GAP))
-    gap = min(MAX_GAP, (room - count * width) // max(1, count - 1))
-    cells = max(len(node.cells) for node in content.nodes)
-    wanted_rows = min(MAX_REGION_ROWS, math.ceil(cells / _count_cells_in_row(width)))
+    width = max(MIN_BOX_WIDTH, min(MAX_BOX_WIDTH, (room + GOOD_GAP) // in_row - GOOD_GAP))
+    gap = min(MAX_GAP, (room - in_row * width) // max(1, in_row - 1))
+    cells = max(1, *(len(node.cells) for node in content.nodes))
     # The spare rows go to the parts in the order of their worth.
-    ring_rows = min(1, spare) if count > 2 else 0
-    spare -= ring_rows
-    region_rows = max(1, min(wanted_rows, 1 + spare))
-    spare -= region_rows - 1
-    detail_rows = min(1, spare)
-    spare -= detail_rows
-    stem_rows = min(MAX_STEM_ROWS, spare // 2)
-    spare -= 2 * stem_rows
-    left = (columns - count * width - (count - 1) * gap) // 2
-    return BoxPlan(width, gap, left, spare // 2, region_rows, detail_rows, stem_rows, has_ring=ring_rows > 0)
-
-
-def _count_cells_in_row(width: int) -> int:
-    """Return how many regions a row of a box shows; a wide box keeps them off its walls."""
-    return width - (4 if width > MIN_BOX_WIDTH + 1 else 2)
+    ring_rows = min(1, spare) if tiers == 1 and in_row > 2 else 0
+    each = (spare - ring_rows) // tiers
+    inside = width - 2
+    grid = fit_grid(cells, inside, each)  # which leaves a row for the detail
+    is_spaced = grid is not None and grid.size is not CELL_SIZES[-1]
+    region_rows = grid.rows if grid and is_spaced else min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inside), 1 + each)
+    if grid and is_spaced and width > MIN_BOX_WIDTH:
+        width -= (inside - grid.columns) % 2  # so that the cells stand in the middle
+    detail_rows = min(1, each - (region_rows - 1))
+    each -= region_rows - 1 + detail_rows
+    stem_rows = min(MAX_STEM_ROWS, each // 2)
+    used = ring_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
+    left = rail + (columns - rail - in_row * width - (in_row - 1) * gap) // 2
+    has_ring = ring_rows > 0 or tiers > 1
+    return BoxPlan(in_row, width, gap, left, (spare - used) // 2, region_rows, detail_rows, stem_rows, has_ring)
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
     """Draw the map."""
-    nodes = content.nodes
-    lefts = [plan.left + n * (plan.width + plan.gap) for n in range(len(nodes))]
-    centres = [left + plan.width // 2 for left in lefts]
+    upper = content.nodes[: plan.in_row]
+    lower = content.nodes[plan.in_row :]
+    centres = plan.centres
     middle = (centres[0] + centres[-1]) // 2
+    tier_rows = plan.box_rows + 2 * plan.stem_rows + 2
     pd_bus = plan.top + 1
-    box_top = pd_bus + 1 + plan.stem_rows
-    client_bus = box_top + plan.box_rows + plan.stem_rows
+    clients_row = pd_bus + tier_rows
     members = join_labels(content.members, canvas.columns - measure_width(content.pd_title), (" ─ ", LINE_STYLE))
     _write_centred(canvas, middle, plan.top, [("", content.pd_title), *members])
     _draw_bus(canvas, pd_bus, centres, middle, is_above=True)
-    _draw_bus(canvas, client_bus, centres, middle, is_above=False)
-    for node, left, centre in zip(nodes, lefts, centres, strict=True):
-        _draw_box(canvas, node, left, box_top, plan, is_last=node is nodes[-1])
-        _draw_stem(canvas, centre, range(pd_bus, box_top), node.get_link_state(Links.PD))
-        _draw_stem(
-            canvas, centre, range(client_bus, box_top + plan.box_rows - 1, -1), node.get_link_state(Links.CLIENTS)
+    _draw_bus(canvas, clients_row - 1, centres, middle, is_above=False)
+    link_row = pd_bus + plan.stem_rows + 2
+    if lower:
+        _draw_bus(canvas, clients_row + 1, centres[: len(lower)], middle, is_above=True)
+        _draw_rail(canvas, plan, range(pd_bus, clients_row + tier_rows + 1), centres[: len(lower)])
+        _draw_double_ring(canvas, content, plan, range(link_row, link_row + tier_rows + 2))
+        _draw_tier(canvas, content, lower, plan, clients_row + 1, (Links.CLIENTS, Links.PD))
+    elif plan.has_ring:
+        _draw_ring(
+            canvas, content, range(plan.left - 1, plan.lefts[-1] + plan.width + 1), range(link_row, clients_row + 2)
         )
-    link_row = box_top + 1
-    for n in range(len(nodes) - 1):
-        start = lefts[n] + plan.width
-        canvas.draw_line(start, link_row, "─" * plan.gap)
-        _mark_peer_link(canvas, content, nodes[n], nodes[n + 1], start + plan.gap // 2, link_row)
-    if plan.has_ring:
-        _draw_ring(canvas, content, range(lefts[0] - 1, lefts[-1] + plan.width + 1), range(link_row, client_bus + 3))
-    room = canvas.columns - RING_COLUMNS
+    _draw_tier(canvas, content, upper, plan, pd_bus, (Links.PD, Links.CLIENTS))
+    room = canvas.columns - RING_COLUMNS - (RAIL_COLUMNS if lower else 0)
     servers = join_labels(content.servers, room - measure_width(content.clients) - 3, (" ", "t"))
     if servers:
         servers.append(("", ((" ─ ", LINE_STYLE),)))
-    _write_centred(canvas, middle, client_bus + 1, [*servers, ("", cut(content.clients, room))])
+    _write_centred(canvas, middle, clients_row, [*servers, ("", cut(content.clients, room))])
+
+
+def _draw_tier(
+    canvas: Canvas,
+    content: MapContent,
+    nodes: Sequence[Node],
+    plan: BoxPlan,
+    upper_bus: int,
+    links: tuple[Links, Links],
+) -> None:
+    """Draw a row of boxes between two buses.
+
+    Args:
+        links: Those that go up, and those that go down.
+    """
+    top = upper_bus + 1 + plan.stem_rows
+    below = top + plan.box_rows
+    for node, left, centre in zip(nodes, plan.lefts, plan.centres, strict=False):
+        _draw_box(canvas, node, left, top, plan, is_last=node is nodes[-1])
+        _draw_stem(canvas, centre, range(upper_bus, top), node.get_link_state(links[0]))
+        _draw_stem(canvas, centre, range(below + plan.stem_rows, below - 1, -1), node.get_link_state(links[1]))
+    for (node, neighbour), left in zip(pairwise(nodes), plan.lefts, strict=False):
+        canvas.draw_line(left + plan.width, top + 1, "─" * plan.gap)
+        _mark_peer_link(canvas, content, node, neighbour, left + plan.width + plan.gap // 2, top + 1)
+
+
+def _draw_rail(canvas: Canvas, plan: BoxPlan, rows: range, centres: Sequence[int]) -> None:
+    """Draw the line from PD's bus, round the left side, to the boxes of the second row."""
+    x = plan.left - 1 - RAIL_COLUMNS
+    canvas.draw_line(x, rows[0], "┌" + "─" * (centres[0] - x - 1) + "┬")
+    for y in rows[1:]:
+        canvas.draw_line(x, y, "│")
+    canvas.draw_line(x, rows[-1], "└" + RAIL_TITLE.center(centres[0] - x - 1, "─") + "─" * (centres[-1] - centres[0]))
+    for centre in centres:
+        canvas.draw_line(centre, rows[-1], "┘" if centre == centres[-1] else "┴")
+
+
+def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan, rows: range) -> None:
+    """Draw the links between the two rows of boxes, at both of their ends."""
+    nodes = content.nodes
+    right = plan.lefts[-1] + plan.width
+    lower_end = plan.lefts[len(nodes) - plan.in_row - 1] + plan.width
+    canvas.draw_line(lower_end, rows[-1], "─" * (right - lower_end))
+    ends = ((plan.left - 1, "╭╰", nodes[0], nodes[plan.in_row]), (right, "╮╯", nodes[plan.in_row - 1], nodes[-1]))
+    for x, corners, upper, lower in ends:
+        for y in rows:
+            canvas.draw_line(x, y, {rows[0]: corners[0], rows[-1]: corners[1]}.get(y, "│"))
+        _mark_peer_link(canvas, content, upper, lower, x, rows[len(rows) // 2])
 
 
 def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[str, Line]]) -> None:
@@ -132,13 +197,18 @@ def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[s
 def _draw_bus(canvas: Canvas, y: int, centres: Sequence[int], middle: int, *, is_above: bool) -> None:
     """Draw the line that joins the boxes with PD above them, or with the clients below them."""
     first, last, to_box, to_label = tuple("┌┐┬┴" if is_above else "└┘┴┬")
-    canvas.draw_line(centres[0], y, "─" * (centres[-1] - centres[0]))
+    canvas.draw_line(centres[0], y, "─" * (max(middle, centres[-1]) - centres[0]))
     for centre in centres:
         canvas.draw_line(centre, y, to_box)
     canvas.draw_line(centres[0], y, first)
-    canvas.draw_line(centres[-1], y, last)
-    crossing = "┼" if len(centres) > 1 else "│"
-    canvas.draw_line(middle, y, crossing if middle in centres else to_label)
+    if middle > centres[-1]:  # a second row of one box
+        canvas.draw_line(middle, y, "┘")
+    elif len(centres) == 1:
+        canvas.draw_line(middle, y, "│")
+    else:
+        canvas.draw_line(centres[-1], y, last)
+        crossing = "┤" if middle == centres[-1] else "┼"
+        canvas.draw_line(middle, y, crossing if middle in centres else to_label)
 
 
 def _draw_stem(canvas: Canvas, x: int, rows: range, state: LinkState) -> None:
@@ -186,12 +256,20 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
         canvas.write(left + plan.width - 1, top + 1, (to_right, node.tone))
     title = ((" ", "t"), *node.build_title(inside - 2), (" ", "t"))
     canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title)
-    has_detail = plan.detail_rows > 0 or (bool(node.detail[0]) and plan.region_rows > 1)
-    words: list[Span] = [node.status, node.detail] if has_detail else [node.status]
-    region_rows = plan.box_rows - 2 - len(words)
-    cells = node.fit_cells(_count_cells_in_row(plan.width) * region_rows)
-    in_row = math.ceil(len(cells) / region_rows)
-    for row in range(region_rows):
-        canvas.write(left + (plan.width - in_row) // 2, top + 1 + row, *cells[row * in_row : (row + 1) * in_row])
+    words = _list_words(node, plan)
+    region_rows = plan.box_rows - FRAME_ROWS - len(words)
+    if region_rows:
+        cells = node.fit_cells(inside * region_rows)
+        draw_cells(canvas, cells, range(left + 1, left + 1 + inside), range(top + 1, top + 1 + region_rows))
     for y, (text, style) in enumerate(words, top + 1 + region_rows):
         canvas.write(left + 1, y, (clip(text, inside).center(inside), style))
+
+
+def _list_words(node: Node, plan: BoxPlan) -> list[Span]:
+    """Return the last rows of a box: the status, and its detail if that finds room."""
+    text, style = node.detail
+    detail = [(row, style) for row in wrap(text, plan.width - 2) if row]
+    room = plan.region_rows + plan.detail_rows
+    if not detail or len(detail) > room or room == 1:
+        return [node.status, *[EMPTY_CELL] * plan.detail_rows]
+    return [node.status, *detail]

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 from console.model.ailments import UNSEEN, Ailment, Links, LinkState
 from console.model.cluster import Cluster
-from console.model.cluster_level import Level
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     ComponentHealth,
@@ -17,10 +16,11 @@ from console.model.component_health import (
     list_components,
     list_plain_servers,
 )
-from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current, judge_regions
-from console.model.story import Story, build_story
+from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
+from console.model.story import Story, build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.view import View
+from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import HARM_TONES, LoadState, find_load_state
 from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width
@@ -33,6 +33,7 @@ _MAX_COUNTED_CELLS = 120  # more than a box can show
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
 LOST_LEADER_CELL: Span = ("?", "bad")
+HOT_CELL: Span = ("!", "warn")  # of the leader
 FOLLOWER_CELL: Span = ("·", "dim")
 EMPTY_CELL: Span = (" ", "t")
 UNKNOWN_GLYPH: Span = ("○", "dim")
@@ -69,10 +70,12 @@ class Node:
         return line((name, "selected" if self.is_selected else "strong"), INJECTED_MARK if self.is_injected else "")
 
     def fit_cells(self, room: int) -> list[Span]:
-        """Return at most so many cells. Of more, each stands for an equal share, and the first kind always shows."""
+        """Return at most so many cells. Followers are left out first; of still more, each stands for an equal share."""
         if len(self.cells) <= room:
             return list(self.cells)
-        ranked = sorted(self.cells, key=lambda cell: (cell == EMPTY_CELL, cell[1] == "dim"))
+        ranked = sorted((cell for cell in self.cells if cell != EMPTY_CELL), key=lambda cell: cell[1] == "dim")
+        if sum(cell[1] != "dim" for cell in ranked) <= room:
+            return ranked[:room]
         return [ranked[n * len(ranked) // room] for n in range(room)]
 
 
@@ -140,22 +143,24 @@ class MapReader:
         self._cluster = view.cluster
         self._story = build_story(view)
         self._selected = selected
-        shown = () if view.blind else view.active  # with --blind the map shows only what the console has found
+        shown = view.begun
         self._injected = {target.service for injection in shown for target in injection.targets}
         self._cuts = frozenset(
             frozenset((target.service, other)) for i in shown for target in i.targets for other in i.far_side
         )
         self._injected.update(*self._cuts)
         listed = view.cluster.region_list
-        self._regions = judge_regions(view.cluster) if listed.is_whole and is_list_current(view.cluster) else None
+        has_list = listed.is_whole and is_list_current(view.cluster) and not self._story.is_unknown
+        self._regions = judge_story_regions(view) if has_list else None
+        causes = (cause for cause in self._story.causes if not cause.is_over)
+        self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
 
     def read_content(self, max_nodes: int) -> MapContent:
         """Return the content, with at most so many nodes."""
         cluster = self._cluster
         members = judge_components(cluster, Role.PD)
         regions = self._regions
-        leader = self._story.ailments.get(cluster.leader or "")
-        is_leaderless = leader is not None and leader.is_lost
+        is_leaderless = cluster.leader in self._story.lost
         return MapContent(
             pd_title=line(("PD ", "strong"), ("(no leader) " if is_leaderless else "", "bad")),
             members=tuple(self._build_label(health.name, health) for health in members),
@@ -163,15 +168,15 @@ class MapReader:
             servers=tuple(self._build_label(name, None) for name in list_plain_servers(cluster)),
             clients=self._describe_clients(),
             injected_cuts=self._cuts,
-            leaderless=None if regions is None else sum(self._is_leaderless(health) for health in regions),
+            leaderless=None if regions is None else sum(health.leader is None for health in regions),
         )
 
     def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
         ailment = self._story.ailments.get(name)
-        is_leader = name == self._cluster.leader and (ailment is None or not ailment.is_lost)
+        is_leader = name == self._cluster.leader and name not in self._story.lost
         if ailment is not None:
             glyph = choose_ailment_glyph(ailment)
-        elif self._view.level is Level.BLIND or (health is not None and health.condition is Condition.UNKNOWN):
+        elif self._story.is_unknown or (health is not None and health.condition is Condition.UNKNOWN):
             glyph = UNKNOWN_GLYPH
         else:
             glyph = LEADER_CELL if is_leader else _WELL_GLYPH
@@ -200,55 +205,56 @@ class MapReader:
 
     def _build_store(self, name: str) -> Node:
         ailment = self._story.ailments.get(name)
-        cells = self._list_region_cells(name, is_lost=ailment is not None and ailment.is_lost)
+        cells = () if self._story.is_unknown else self._list_region_cells(name)
         store = self._cluster.stores.get(name)
         pd = store.pd if store is not None else None
         if ailment is not None:
             status = _name_ailment(ailment)
             detail = (ailment.detail, choose_ailment_tone(ailment)) if ailment.detail else ("", "dim")
-        elif self._view.level is Level.BLIND or pd is None:
+        elif self._story.is_unknown or pd is None:
             status = ("unknown", "dim")
             detail = ("", "dim")
         else:
-            leaders = pd.leaders if self._regions is None else sum(cell[0] == LEADER_CELL[0] for cell in cells)
+            leaders = pd.leaders if self._regions is None else sum(each.leader == name for each in self._regions)
             status = (_describe_leaders(leaders), "dim")
             detail = ("" if pd.state in ("Up", None) else f"PD: {pd.state}", "dim")
+            if HOT_CELL in cells:
+                detail = ("hot region", HOT_CELL[1])
         is_injected = name in self._injected
         return Node(clean_text(name), (name,), cells, status, detail, ailment, is_injected, name == self._selected)
 
-    def _list_region_cells(self, name: str, *, is_lost: bool) -> tuple[Span, ...]:
+    def _list_region_cells(self, name: str) -> tuple[Span, ...]:
         """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
         if self._regions is not None:
-            return tuple(self._draw_peer(health, name, is_lost=is_lost) for health in self._regions)
+            return tuple(self._draw_peer(health, name) for health in self._regions)
         store = self._cluster.stores.get(name)
         if store is None or store.pd is None or not store.pd.regions:
             return ()
         count = min(store.pd.regions, _MAX_COUNTED_CELLS)
         leaders = min(count, math.ceil((store.pd.leaders or 0) * count / store.pd.regions))
+        is_lost = name in self._story.lost
         return (*[LOST_LEADER_CELL if is_lost else LEADER_CELL] * leaders, *[FOLLOWER_CELL] * (count - leaders))
 
-    def _draw_peer(self, health: RegionHealth, name: str, *, is_lost: bool) -> Span:
+    def _draw_peer(self, health: RegionHealth, name: str) -> Span:
         if name not in health.peers:
             return EMPTY_CELL
-        if health.peers[name] is PeerState.LEADER and not is_lost:
+        if health.peers[name] is PeerState.LEADER:
+            if self._shows_heat and health.region.is_hot:
+                return HOT_CELL
             change = health.region.change
             is_new = change is not None and change.of_leader and self._view.now - change.t < FRESH_CHANGE_S
             return NEW_LEADER_CELL if is_new else LEADER_CELL
         pd = self._cluster.stores[name].pd
         return LOST_LEADER_CELL if pd is not None and pd.id == health.region.leader else FOLLOWER_CELL
 
-    def _is_leaderless(self, health: RegionHealth) -> bool:
-        ailment = self._story.ailments.get(health.leader or "")
-        return health.leader is None or (ailment is not None and ailment.is_lost)
-
     def _build_group(self, title: str, names: list[str]) -> Node:
         ailments = self._story.ailments
         ailing = sorted((name for name in names if name in ailments), key=lambda name: _rank_ailment(ailments[name]))
-        well_glyph = UNKNOWN_GLYPH if self._view.level is Level.BLIND else _WELL_GLYPH
+        well_glyph = UNKNOWN_GLYPH if self._story.is_unknown else _WELL_GLYPH
         cells = (*(choose_ailment_glyph(ailments[name]) for name in ailing), *[well_glyph] * (len(names) - len(ailing)))
         worst = ailments[ailing[0]] if ailing else None
         status: Span = (pluralize(len(names), "store"), "dim")
-        detail: Span = ("", "dim")
+        detail: Span = ("unknown" if self._story.is_unknown else "", "dim")
         if worst is not None:
             word, tone = _name_ailment(worst)
             alike = sum(ailments[name].word == worst.word for name in ailing)
@@ -261,15 +267,13 @@ class MapReader:
         loads = list_components(self._cluster, Role.LOAD)
         mark = INJECTED_MARK if self._injected.intersection(loads) else ""
         head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
-        ailment = next((self._story.ailments[name] for name in loads if name in self._story.ailments), None)
+        ailment = next((self._story.ailments[name] for name in loads if name in self._story.lost), None)
         words = _describe_service(self._view, self._story) if ailment is None else _name_ailment(ailment)
         return join_parts([head, line(words)], 1000, (": ", "dim"))
 
 
 def _describe_leaders(count: int | None) -> str:
-    if count is None:
-        return ""
-    return pluralize(count, "leader") if count else "no leader"
+    return "" if count is None else pluralize(count, "leader")
 
 
 def _rank_ailment(ailment: Ailment) -> tuple[bool, bool, int]:
@@ -280,15 +284,25 @@ def _group_stores(cluster: Cluster, stores: Sequence[str]) -> Mapping[str, list[
     """Return the stores by the title of their node: their own name, or if they are many their zone or host."""
     groups = dict[str, list[str]]()
     for name in stores:
-        instance = cluster.instances.get(name) if len(stores) > MAX_SINGLE_STORES else None
-        place = "" if instance is None else instance.zone or instance.host
+        place = _find_place(cluster, name) if len(stores) > MAX_SINGLE_STORES else ""
         groups.setdefault(place or name, []).append(name)
     return {title: groups[title] for title in sorted(groups, key=natural_sort_key)}
+
+
+def _find_place(cluster: Cluster, name: str) -> str:
+    """Return the zone of a store, by its platform or else by its label in PD; without one, its host."""
+    instance = cluster.instances.get(name)
+    pd = cluster.stores[name].pd if name in cluster.stores else None
+    if instance is not None and instance.zone:
+        return instance.zone
+    return (pd.zone if pd is not None else "") or (instance.host if instance is not None else "")
 
 
 def _describe_service(view: View, story: Story) -> Span:
     """Return what clients get, as far as that is measured."""
     course = story.course
+    if story.is_unknown:
+        return ("unknown", "dim")
     if story.client_state is not None:
         words = story.client_state.words.removeprefix("clients ")
         if course.present_loss is not None and not course.present_loss.stall.present_s:

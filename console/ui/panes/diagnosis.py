@@ -27,6 +27,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts,
 from console.ui.widgets.listing import Row
 
 from .base import NAME_WIDTH, Pane
+from .faults import list_shown_injections
 
 if TYPE_CHECKING:
     from console.ui.app import ConsoleApp
@@ -59,7 +60,7 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
 
     One about an earlier cause that is over gives way to a new fault, or a new incident.
     """
-    run = view.diagnosis
+    run = None if build_story(view).is_unknown else view.diagnosis
     if run is None or run.status is DiagnosisStatus.STREAMING:
         return run
     causes = build_story(view).causes
@@ -67,13 +68,16 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
         return run
     is_of_present_fault = any(timer.incident == run.incident for timer in view.timers if timer.running)
     news = [cause.incident.opened for cause in causes if not cause.is_over]
-    news += [timer.zero for timer in view.timers if timer.incident != run.incident]
+    in_force = {cause.incident.id for cause in causes if cause.is_in_force} - {run.incident}
+    news += [timer.zero for timer in view.timers if not timer.incident or timer.incident in in_force]
     is_newest = view.timer is not None and view.timer.incident == run.incident and is_of_present_fault
     return None if any(t > run.started for t in news) and not is_newest else run
 
 
 def list_unseen_faults(view: View) -> list[str]:
     """Return a sentence for each present fault that nothing shows; if none is present, for the last one."""
+    if build_story(view).is_unknown:
+        return []
     present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
     return [
         f"Nothing seen yet of {timer.title}." if timer.running else f"Nothing was seen of {timer.title}."
@@ -93,8 +97,11 @@ def find_standing_diagnosis(view: View) -> Diagnosis | None:
         return replace(
             cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No sign for now, though the fault lasts."
         )
-    if cause is None or cause.reverted is None or cause.diagnosis.is_over:
+    if cause is None or cause.diagnosis.is_over:
         return _choose_author(view)
+    if cause.reverted is None:
+        chosen = _choose_author(view)
+        return chosen and replace(chosen, severity=story.raise_severity(chosen.severity))
     clients = f" {story.client_state.words.capitalize()}." if story.client_state is not None else ""
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
@@ -227,7 +234,8 @@ class DiagnosisView(Pane):
         is_model = run.author != RULES_AUTHOR
         is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
         rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
-        if any(i.flicker for i in self.view.incidents if i.id == run.incident):
+        has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
+        if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
         others = [*unseen, *build_other_incidents(self.view, run, columns)]
         rows += others  # above the story, whose length would push them out of sight
@@ -259,6 +267,9 @@ class DiagnosisView(Pane):
             text = "The diagnosis comes after your own answer."
         elif build_story(self.view).state.harm is Harm.NONE:
             text = "No incident. One is diagnosed here as soon as it is detected."
+        elif build_story(self.view).is_unknown:
+            reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "the state is unknown")
+            text = f"{reason[:1].upper()}{reason[1:]}. The diagnosis waits until the console can observe again."
         else:
             reasons = list_reasons(self.view.cluster, self.view.incidents)[:MAX_OTHER_INCIDENTS]
             text = "\n".join(["No incident has been diagnosed yet.", *reasons])
@@ -334,6 +345,8 @@ class DiagnosisView(Pane):
     def build_summary(self) -> list[Line]:
         run = find_shown_run(self.view)
         diagnosis = find_standing_diagnosis(self.view)
+        if build_story(self.view).is_unknown:
+            return [line(("the state is unknown", "dim"))]
         if run is None:
             return [line((next(iter(list_unseen_faults(self.view)), "no incident to diagnose"), "dim"))]
         if diagnosis is None:
@@ -376,10 +389,13 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
         return []
     label = line(("action", "head"))
     if cause is not None:
+        if view.playback is not None:
+            return []
         if view.read_only:
             return [EMPTY_LINE, *_wrap_paragraph("Revert this injected fault where it was injected.", columns)]
-        how = ("x", "key") if len(view.active) == 1 else (f":revert {cause.place}", "key")
-        return [EMPTY_LINE, line(how, (" reverts the fault.", "t"))]
+        how = ("x", "key") if len(list_shown_injections(view)) == 1 else (f":revert {cause.place}", "key")
+        hint = line(how, (" reverts the fault.", "t"))
+        return [EMPTY_LINE, hint if measure_width(hint) <= columns else line(how, (" reverts it.", "t"))]
     rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
     for n, command in enumerate(diagnosis.commands):
         rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from console.model.fault import Injection, InjectionState
+from console.model.fault import Injection, InjectionState, group_by_request
 from console.model.fault_outcome import FaultOutcome, build_outcome
 from console.model.text import format_duration
 from console.model.view import FaultEntry, View
+from console.model.vocabulary import FaultWord, Symptom
 from console.ui.keys import Where, build_bindings
 from console.ui.status_words import measure_time_left
 from console.ui.styled_text import (
@@ -36,9 +37,18 @@ _STATE_STYLES = {
     InjectionState.FAILED: "chip-bad",
 }
 _STATE_WORDS = {
+    InjectionState.INTENT: "preparing",
+    InjectionState.APPLYING: "injecting",
+    InjectionState.APPLIED: "checking its effect",
+    InjectionState.VERIFIED: "in effect",
     InjectionState.PARTIAL: "PARTLY REVERTED",
     InjectionState.FAILED: "REVERT FAILED",
     InjectionState.WATCHED: "reverted, still watched",
+}
+_SERIES_WORDS = {
+    InjectionState.INTENT: "preparing",
+    InjectionState.APPLYING: "restarting",
+    InjectionState.APPLIED: "recovering",
 }
 _BRIEF_WORDS = {
     "seen in": "seen",
@@ -58,6 +68,28 @@ def measure_life_left(injection: Injection, view: View) -> float:
     return measure_time_left(injection, view) / total_s if total_s > 0 else 0.0
 
 
+def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
+    """Return the active injections, each with its progress in words. Of a series only the present step is listed."""
+    shown = list[tuple[Injection, str]]()
+    for request in group_by_request(view.injections):
+        active = [injection for injection in request if injection.state.live]
+        if active and active[0].kind == FaultWord.ROLLING_RESTART and active[0].state in _SERIES_WORDS:
+            step = f"{len(request) - len(active) + 1} of {len(request)}"
+            shown.append((active[0], f"{step}: {_SERIES_WORDS[active[0].state]}"))
+        else:
+            shown += [(injection, _describe_progress(injection, view)) for injection in active]
+    return shown
+
+
+def _describe_progress(injection: Injection, view: View) -> str:
+    times = injection.params.get("times")
+    if injection.kind != FaultWord.CRASH_LOOP or injection.state is not InjectionState.APPLYING or not times:
+        return _STATE_WORDS.get(injection.state, injection.state.value)
+    incidents = (each for each in view.incidents if view.causes.get(each.id) == injection)
+    exits = max((f.times for each in incidents for f in each.findings if f.symptom is Symptom.EXITED), default=0)
+    return f"killed {min(exits, times):.0f} of {times:.0f} times"
+
+
 class Faults(Pane):
     """Active injections and earlier faults."""
 
@@ -75,23 +107,26 @@ class Faults(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        rows = [row for injection in view.active for row in self._build_injection(injection, columns)]
+        rows = [row for each in list_shown_injections(view) for row in self._build_injection(*each, columns)]
         if not rows:
             nothing = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
             rows = [Row(line((f"○ {nothing}", "dim")))]
-        earlier = [build_outcome(timer, view) for timer in reversed(view.timers[-MAX_EARLIER:]) if not timer.running]
+        active = {injection.id for injection in view.active}
+        ended = (t for t in view.timers[-MAX_EARLIER:] if not t.running or (t.reverted and t.injection not in active))
+        earlier = [build_outcome(timer, view) for timer in ended][::-1]
         width = min(columns // 3, max((count_cells(outcome.title) for outcome in earlier), default=0))
+        earlier.sort(key=lambda outcome: not outcome.is_injected)  # the faults come first
         lines = [_build_outcome_line(outcome, width, columns) for outcome in earlier]
         return rows + [Row(each) for each in lines if is_match(self.filter_text, get_plain_text(each))]
 
-    def _build_injection(self, injection: Injection, columns: int) -> list[Row]:
+    def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
         what = line(("◆ ", "act"), (injection.kind, "act"), (f" {injection.place}", "strong"), "  ")
-        state = line(
-            (_STATE_WORDS.get(injection.state, injection.state.value), _STATE_STYLES.get(injection.state, "dim"))
-        )
+        state = line((progress, _STATE_STYLES.get(injection.state, "dim")))
         if injection.state.stuck or injection.state.undone:
             note = injection.note or "needs attention: see chaos-console injections"
             return [Row(line(*what, *state), injection.id), Row(cut(line("  ", (note, "warn")), columns))]
+        if not _has_time_left(injection):
+            return [Row(line(*what, *state), injection.id)]
         left = line(" ", *self._build_time_left(injection))
         room = columns - measure_width(what) - measure_width(state) - TIME_LEFT_WIDTH - 2
         drain = draw_bar(measure_life_left(injection, self.view), room, "act") if room >= MIN_BAR_WIDTH else ()
@@ -114,20 +149,30 @@ class Faults(Pane):
     def build_footer(self) -> Line:
         if not self.view.active or self.view.read_only:
             return EMPTY_LINE
-        return line(("x", "key"), (" reverts it" if len(self.view.active) == 1 else " reverts the selected one", "dim"))
+        is_one = len(list_shown_injections(self.view)) == 1
+        return line(("x", "key"), (" reverts it" if is_one else " reverts the selected one", "dim"))
 
     def build_summary(self) -> list[Line]:
         view = self.view
         if view.active:
             parts = [
-                line(("◆ ", "act"), (i.kind, "act"), (f" {i.place} ", "strong"), *self._build_time_left(i))
-                for i in view.active
+                line(
+                    (f"◆ {i.kind}", "act"),
+                    (f" {i.place} ", "strong"),
+                    *(self._build_time_left(i) if _has_time_left(i) else line(progress)),
+                )
+                for i, progress in list_shown_injections(view)
             ]
             return [*parts, self.build_footer()]
-        if view.timer is not None and view.timer.injection:
-            outcome = build_outcome(view.timer, view)
+        if (last := next((timer for timer in reversed(view.timers) if timer.injection), None)) is not None:
+            outcome = build_outcome(last, view)
             return [line(("last: ", "dim"), outcome.title), line(outcome.clients), self.build_status()]
         return [line(("nothing is injected", "dim")), self.build_status()]
+
+
+def _has_time_left(injection: Injection) -> bool:
+    """Return whether the remaining time is known, and is the news: before and after it, the progress is."""
+    return injection.state is InjectionState.VERIFIED and bool(injection.expires_wall)
 
 
 def _build_outcome_line(outcome: FaultOutcome, title_width: int, columns: int) -> Line:
@@ -136,7 +181,8 @@ def _build_outcome_line(outcome: FaultOutcome, title_width: int, columns: int) -
     if 2 + title_width + 2 + count_cells(words) > columns:
         for whole, brief in _BRIEF_WORDS.items():
             words = words.replace(whole, brief)
-    return line(("· ", "dim"), *title, (f"  {words}", "dim"))
+    mark = ("· ", "dim") if outcome.is_injected else ("▲ ", "warn")
+    return line(mark, *title, (f"  {words}", "dim"))
 
 
 def build_entry_line(entry: FaultEntry, columns: int) -> Line:

@@ -8,7 +8,6 @@ from textual.reactive import reactive
 
 from console.model.cluster import Cluster, PdRegion
 from console.model.component import natural_sort_key
-from console.model.component_health import is_unable_to_lead
 from console.model.region_health import (
     FRESH_CHANGE_S,
     STALE_LIST_S,
@@ -17,10 +16,10 @@ from console.model.region_health import (
     RegionState,
     describe_other_peers,
     is_list_current,
-    judge_regions,
     name_store,
 )
 from console.model.standing_trouble import is_tombstone
+from console.model.story import build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.view import View
 from console.tikv.region_answers import format_key
@@ -66,7 +65,7 @@ class RegionTable(Listing):
         self._needs_legend = False
 
     def watch_view(self) -> None:
-        self.judged = judge_regions(self.view.cluster) if _has_list(self.view) else []
+        self.judged = judge_story_regions(self.view) if _has_list(self.view) else []
         self.rebuild()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
@@ -154,10 +153,14 @@ class RegionTable(Listing):
 
 def _has_list(view: View) -> bool:
     """Return whether there is a list to show. In a replay an outdated one does not count."""
+    if build_story(view).is_unknown:
+        return False
     return view.cluster.region_list.at is not None and (view.playback is None or is_list_current(view.cluster))
 
 
 def _explain_missing_list(view: View) -> str:
+    if build_story(view).is_unknown:
+        return "The state of the regions is unknown, because the console cannot observe the cluster."
     if view.playback is not None:
         return "This record has no list of regions at this time. Records of older consoles seldom have one."
     return "PD has not listed its regions." if view.cluster.region_list.error else "Asking PD for its regions…"
@@ -188,7 +191,7 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
     """Return the summary by store; of many stores the troubled ones, then those with the most leaders."""
     cluster = view.cluster
     known = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
-    lost = {name for name in known if is_unable_to_lead(cluster, name)}
+    lost = build_story(view).lost
     leaders = {name: 0 if name in lost else pd.leaders or 0 for name, pd in known.items()}
     ranked = sorted(known, key=lambda name: (name not in lost and known[name].state == "Up", -leaders[name]))
     shown = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key)

@@ -8,7 +8,7 @@ from collections import Counter, deque
 from console.model.changed_copy import replace
 from console.model.client_account import find_telling_round
 from console.model.cluster import Cluster, Interval
-from console.model.experiment import ERROR_CLASSES
+from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
 from console.model.story import build_story
@@ -24,6 +24,7 @@ from console.ui.formatting import (
 )
 from console.ui.status_words import (
     HARM_TONES,
+    UNIT_BY_STATE,
     LoadState,
     find_last_interval,
     find_load_state,
@@ -50,7 +51,7 @@ PRESENT_ERRORS_S = 10.0  # for so long after its last line, a burst of the clien
 MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # of the pane's name in its frame
-UNIT_BY_STATE = {LoadState.FLOWS: "ops/s", LoadState.SERVED: "requests/s", LoadState.SQL: "statements/s"}
+_ERROR_WORDS = {FAILED_AT_ONCE: "refused or broken off", TIMED_OUT: "timed out", OTHER_ERROR: "about PD"}
 WHOSE_READS = "by the console's own reads"
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # scrapes; there is one every five seconds
@@ -142,6 +143,7 @@ class Throughput(Pane):
             return line((rate, "strong"), f" {unit}")
         usual_rate = format_count(round_to_two_digits(usual))
         if story.client_state is not None and story.course.present_loss is not None:
+            rate = format_count(round_to_two_digits(story.course.intervals[-1].ops))  # as in map and diagnosis
             return line((f"{rate} of the usual {usual_rate} {unit}", HARM_TONES[story.client_state.harm]))
         if is_catching_up(last.ops, usual):
             word = (
@@ -222,8 +224,8 @@ class Throughput(Pane):
         for burst in load.complaints.values():
             if cluster.t - burst.at <= PRESENT_ERRORS_S:
                 counts[ERROR_CLASSES[burst.kind]] += burst.count
-        words = ", ".join(f"{count} {name}" for name, count in counts.most_common())
-        return [line(("the client's connections: ", "dim"), (words, "warn"))] if counts else []
+        words = ", ".join(f"{count} {_ERROR_WORDS[name]}" for name, count in counts.most_common())
+        return [line(("errors in the client's log: ", "dim"), (words, "warn"))] if counts else []
 
     def build_summary(self) -> list[Line]:
         course = build_story(self.view).course

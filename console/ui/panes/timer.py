@@ -10,7 +10,9 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from console.model.cluster import name_vantage
+from console.model.fault_outcome import NOT_INJECTED
 from console.model.incident import Vantage
+from console.model.story import build_story
 from console.model.text import format_duration
 from console.model.view import Timer, View
 from console.ui.formatting import format_seconds
@@ -41,17 +43,25 @@ class Lane(NamedTuple):
 
 
 def list_shown_timers(view: View) -> list[Timer]:
-    """Return the timers that run, or else the newest."""
-    return [timer for timer in view.timers if timer.running] or list(view.timers[-1:])
+    """Return the timers that run, or else the newest. While the state is unknown, only those of injected faults."""
+    timers = [timer for timer in view.timers if timer.injection or not build_story(view).is_unknown]
+    return [timer for timer in timers if timer.running] or timers[-1:]
 
 
 def format_figure(timer: Timer, now: float) -> str:
-    """Return the time to detect. Until then it counts whole seconds, so that it never has to run back."""
-    if timer.before or (timer.detected is None and not timer.running):
+    """Return the time to detect. Until then it counts whole seconds, so that it never has to run back.
+
+    An incident that nobody injected has none, because nobody knows when it began.
+    """
+    if timer.before or not timer.injection or (timer.detected is None and not timer.running):
         return "--"
     if timer.detected is None:
         return str(max(0, int(now - timer.zero)))
     return f"{max(0.0, timer.detected - timer.zero):.1f}"
+
+
+def _name_figure(timer: Timer) -> str:
+    return "to detect" if timer.injection or timer is IDLE_TIMER else NOT_INJECTED
 
 
 def list_lanes(timer: Timer, view: View) -> list[Lane]:
@@ -101,16 +111,27 @@ class DetectionTimer(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         timers = list_shown_timers(self.view) or [IDLE_TIMER]
-        height = self.body_height // len(timers)
+        height = (self.body_height + 1) // len(timers) - 1  # an empty row parts the figures
         if height < DIGIT_ROWS or columns < FIGURE_WIDTH + NAME_WIDTH + VALUE_WIDTH:
-            lines = [join_parts(self._list_parts(timer), columns) for timer in timers]
+            lines = [row for timer in timers for row in self._draw_in_words(timer, columns, height, len(timers))]
             if len(timers) == 1:
                 lines += [self._draw_lane(lane, timers[0], columns) for lane in list_lanes(timers[0], self.view)]
         elif len(timers) == 1 and height > DIGIT_ROWS:
             lines = self._draw_with_lanes(timers[0], columns, height)
         else:
-            lines = [row for timer in timers for row in self._draw_brief(timer, columns)]
+            lines = [row for timer in timers for row in (EMPTY_LINE, *self._draw_brief(timer, columns))][1:]
         return [Row(each) for each in lines]
+
+    def _draw_in_words(self, timer: Timer, columns: int, height: int, count: int) -> list[Line]:
+        """Return a timer without large digits. One of several begins with its title."""
+        parts = self._list_parts(timer)
+        if count == 1:
+            return [join_parts(parts, columns)]
+        title = line((timer.title, "act"))
+        rest = [part for part in parts if part != title]
+        if height < 1:
+            return [join_parts([title, *rest], columns)]
+        return [title, line("  ", *join_parts(rest, columns - 2))]
 
     def _draw_figure(self, timer: Timer) -> list[Line]:
         style = "dim" if timer.detected is None else "strong"
@@ -119,7 +140,7 @@ class DetectionTimer(Pane):
 
     def _draw_with_lanes(self, timer: Timer, columns: int, height: int) -> list[Line]:
         words, style = ("the clock starts with the injection", "dim") if timer is IDLE_TIMER else compare_with_pd(timer)
-        left = [*self._draw_figure(timer), line(("to detect", "dim"))]
+        left = [*self._draw_figure(timer), line((_name_figure(timer), "dim"))]
         left += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
         lanes = list_lanes(timer, self.view)
         if len(lanes) + len(later := list_later_lanes(timer)) <= height:
@@ -133,7 +154,7 @@ class DetectionTimer(Pane):
         if timer is IDLE_TIMER:
             right = [EMPTY_LINE, fit_words("starts with the injection", room, "dim"), EMPTY_LINE]
         else:
-            parts = [line(("to detect", "dim"))]
+            parts = [line((_name_figure(timer), "dim"))]
             if timer.diagnosed is not None:
                 parts.append(line((f"diagnosed {format_seconds(timer.diagnosed - timer.zero)}", "dim")))
             right = [
@@ -173,6 +194,8 @@ class DetectionTimer(Pane):
         if timer is IDLE_TIMER:
             return [line(("starts with the injection", "dim"))]
         title = line((timer.title, "act"))
+        if not timer.injection and not timer.before:
+            return [title, line((NOT_INJECTED, "dim")), line(compare_with_pd(timer))]
         if timer.detected is not None and not timer.before:
             seen = line(("detected after ", "dim"), (f"{format_figure(timer, self.view.now)} s", "strong"))
             return [seen, line(compare_with_pd(timer)), title]
@@ -197,6 +220,11 @@ class DetectionTimer(Pane):
         timers = list_shown_timers(self.view) or [IDLE_TIMER]
         if len(timers) == 1:
             return self._list_parts(timers[0])
-        return [
-            line((f"{each.title} ", "act"), (f"{format_figure(each, self.view.now)} s", "strong")) for each in timers
-        ]
+        return [line((f"{each.title} ", "act"), self._describe_figure(each)) for each in timers]
+
+    def _describe_figure(self, timer: Timer) -> Span:
+        if not timer.injection:
+            return (NOT_INJECTED, "dim")
+        if timer.detected is None:
+            return ("not yet", "dim")
+        return (f"{format_figure(timer, self.view.now)} s", "strong")

@@ -14,6 +14,7 @@ from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
 from console.ui.cluster_map.nodes import (
     FOLLOWER_CELL,
+    HOT_CELL,
     LEADER_CELL,
     LOST_LEADER_CELL,
     MapContent,
@@ -122,13 +123,15 @@ class Topology(TopologyTable):
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
             parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
-        elif troubles := find_troubles(self.view.cluster):
+        elif not build_story(self.view).is_unknown and (troubles := find_troubles(self.view.cluster)):
             parts.append(line(("▲ ", "warn"), (troubles[0].text, "t")))
         states = {node.get_link_state(link) for node in content.nodes for link in Links}
         legend = [*(LINK_MARKS[state] for state in LINK_MARKS if state in states)]
+        if any(HOT_CELL in node.cells for node in content.nodes):
+            legend.append((HOT_CELL, "hot region"))
         if any(node.is_injected for node in content.nodes):
             legend.append((INJECTED_MARK, "injected"))
-        if any(len(node.stores) == 1 for node in content.nodes):
+        if any(len(node.stores) == 1 and node.cells for node in content.nodes):
             legend += [(LEADER_CELL, "leader"), (FOLLOWER_CELL, "follower")]
         parts += [line(glyph, (f" {word}", "dim")) for glyph, word in legend]
         return join_parts(parts, self.body_width - 2, ("  ", "t"))

@@ -245,7 +245,7 @@ class TopologyTable(Pane):
         leader = view.cluster.leader
         follows_other = member.leader is not None and leader is not None and member.leader != leader
         values: dict[str, Cell] = {
-            "name": _build_name(self._build_glyph(member.name), member.name, list_injected_kinds(view)),
+            "name": _build_name(choose_glyph(self.view, member.name), member.name, list_injected_kinds(view)),
             "role": self._build_role(member),
             **_build_host(instance),
             "docker": self._build_docker_state(instance),
@@ -273,7 +273,7 @@ class TopologyTable(Pane):
         pd = store.pd
         slow = pd.slow_score if pd is not None else None
         values: dict[str, Cell] = {
-            "name": _build_name(self._build_glyph(name), store.name, list_injected_kinds(view)),
+            "name": _build_name(choose_glyph(self.view, name), store.name, list_injected_kinds(view)),
             "id": (format_optional(pd.id if pd else None), "dim"),
             "pd": self._fade_if_stale(describe_pd_state(pd), "pd"),
             "beat": self._fade_if_stale(describe_heartbeat(pd, view.now), "pd"),
@@ -302,7 +302,7 @@ class TopologyTable(Pane):
         }
         glyph = ("●", "info") if instance and instance.state == "running" else ("○", "dim")
         if role is not Role.LOAD:
-            glyph = self._build_glyph(name)
+            glyph = choose_glyph(self.view, name)
             values["probe"] = self._fade_if_stale(self._build_probe(name, view.cluster.get_port_probe(name)), "probes")
         return table.build_row({"name": _build_name(glyph, name, list_injected_kinds(view)), **values})
 
@@ -334,11 +334,6 @@ class TopologyTable(Pane):
             "mem": (format_bytes(memory), "warn" if near else "t"),
             "flow": (flow, "dim"),
         }
-
-    def _build_glyph(self, name: str) -> Span:
-        """Return the glyph of a server, or that for an unknown state if all sources are stale."""
-        blind = all(is_source_stale(self.view, source) for source in (self._engine, "pd", "probes"))
-        return ("○", "dim") if blind else choose_glyph(self.view, name)
 
     def _build_docker_state(self, instance: Instance | None) -> Span:
         return self._fade_if_stale(

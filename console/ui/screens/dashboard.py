@@ -17,7 +17,7 @@ from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size
 from console.ui.messages import RevertRequested
 from console.ui.panes.base import Pane
 from console.ui.panes.diagnosis import DiagnosisView
-from console.ui.panes.faults import Faults
+from console.ui.panes.faults import Faults, list_shown_injections
 from console.ui.panes.strip import Strip
 from console.ui.panes.throughput import Throughput
 from console.ui.panes.timer import DetectionTimer
@@ -236,8 +236,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         active = self.view.active
         if not active:
             self.console.show_notice("nothing is injected", "info")
-        elif len(active) == 1:
-            self.post_message(RevertRequested(active[0].id))
+        elif len(shown := list_shown_injections(self.view)) == 1:
+            self.post_message(RevertRequested(shown[0][0].id))
         elif self.pane is self.faults and not self.folded:
             self.post_message(RevertRequested(self.faults.injection))
         else:

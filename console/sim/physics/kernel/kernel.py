@@ -7,12 +7,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
+from string import ascii_lowercase
 from typing import Literal
 
 from .event_queue import Action, SimTimeline, SimTimer
 from .noise import HostStrain, RandomStreams
 
 MIB = 1 << 20
+REGIONS_A_STORE = 4
 GIB = 1 << 30
 
 
@@ -42,6 +44,7 @@ class ClusterSpec:
     project: str = "tikvlab"
     members: int = 3
     stores: int = 3
+    zones: int = 0  # over which the stores are spread in turn; 0: they have no such label
     regions: int = 12
     replicas: int = 3
     threads: int = 8  # as in tests/records/
@@ -70,6 +73,8 @@ class ClusterSpec:
             raise ValueError("members: between 1 and 9")
         if not 1 <= self.stores <= 2000:
             raise ValueError("stores: between 1 and 2000")
+        if not 0 <= self.zones <= min(self.stores, len(ascii_lowercase)):
+            raise ValueError("zones: at most one for each store, and at most 26")
         if self.regions < 1:
             raise ValueError("regions: at least 1")
         if not 1 <= self.replicas <= 7:
@@ -82,6 +87,10 @@ class ClusterSpec:
             raise ValueError("read_share: between 0 and 1")
         if self.noise < 0 or self.strain < 0:
             raise ValueError("noise, strain: not below 0")
+
+    def build_zone_label(self, store: int) -> dict[str, str]:
+        """Return the label with the zone of the store of this number; none without zones."""
+        return {"zone": f"zone-{ascii_lowercase[store % self.zones]}"} if self.zones else {}
 
 
 class SimKernel:

@@ -1,0 +1,107 @@
+"""The injections of a flight record, as the screen of its session showed them at each moment."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from console.faults.fault_catalogue import FAULTS
+from console.model.fault import FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
+from console.model.observation import Observation
+from console.model.text import clean_line
+from console.observe.record_truth import RecordedInjection, list_injections
+from console.session.game_master import hide_injection
+from console.session.sinks import ATTEMPT_KIND
+
+MAX_INJECTIONS = 1000
+MAX_NAME_LENGTH = 200
+MAX_NUMBER = 1e12
+
+
+@dataclass(frozen=True, slots=True)
+class InjectionCourse:
+    """An injection and the times of its states on the record's clock. A time that never comes is infinite."""
+
+    injection: Injection
+    planned: float
+    began: float
+    applied: float
+    reverting: float
+    removed: float  # by a revert
+    ended: float  # also without one
+    is_secret: bool  # until it has ended
+
+    @property
+    def times(self) -> tuple[float, ...]:
+        """The times at which its state changes."""
+        return tuple(t for t in (self.planned, self.began, self.applied, self.reverting, self.ended) if t < math.inf)
+
+    def build_injection(self, t: float) -> Injection:
+        """Return the injection as it was shown at a time."""
+        states = (
+            (self.ended, InjectionState.REVERTED),
+            (self.reverting, InjectionState.REVERTING),
+            (self.applied, InjectionState.VERIFIED),
+            (self.began, InjectionState.APPLYING),
+        )
+        state = next((state for since, state in states if since <= t), InjectionState.INTENT)
+        injection = replace(self.injection, state=state, called=self.began if self.began <= t else None)
+        return hide_injection(injection) if self.is_secret and state.live else injection
+
+
+def read_courses(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionCourse]:
+    """Return the injections that a session has shown; with `reveal` also its secrets and those of other injectors.
+
+    Args:
+        started_wall: The Unix time of the record's beginning; 0 if it is not known.
+    """
+    lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written when it is complete
+    lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]
+    recorded = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
+    courses = list[InjectionCourse]()
+    for number, each in enumerate(recorded[:MAX_INJECTIONS]):
+        is_further = number > 0 and _is_same_request(recorded[number - 1], each)
+        planned = courses[-1].planned if is_further else each.began
+        applied = math.inf if "id" in each.details else each.began  # other injectors need not say when they are done
+        applied = applied if each.applied is None else each.applied
+        reverting = math.inf if each.ended is None else each.ended
+        removed = reverting if each.removed is None else each.removed
+        fault = FAULTS.get(str(each.fault))
+        if fault is not None and fault.one_by_one and is_further:  # its turn came when the one before had ended
+            courses[-1] = replace(courses[-1], ended=min(courses[-1].ended, each.began))
+        ended = min(applied, removed) if fault is not None and fault.momentary else removed
+        injection = _build_injection(each, f"recorded-{number}", started_wall + planned, has_wall=bool(started_wall))
+        is_secret = bool(each.details.get("secret")) and not reveal
+        courses.append(InjectionCourse(injection, planned, each.began, applied, reverting, removed, ended, is_secret))
+    return courses
+
+
+def _is_same_request(earlier: RecordedInjection, later: RecordedInjection) -> bool:
+    first, second = (_read_number(each.details.get("planned_at")) or each.began for each in (earlier, later))
+    return earlier.fault == later.fault and abs(second - first) < SAME_REQUEST_S
+
+
+def _build_injection(recorded: RecordedInjection, name: str, began_wall: float, *, has_wall: bool) -> Injection:
+    details = recorded.details
+    duration_s = _read_number(details.get("duration_s"))
+    params = details.get("params")
+    far_side = details.get(FAR_SIDE)
+    return Injection(
+        id=name,
+        lab="",
+        kind=_read_name(recorded.fault),
+        targets=tuple(Target(each, "", each, "") for each in _read_name(recorded.target or "cluster").split(",")),
+        params={_read_name(k): _read_number(v) for k, v in params.items()} if isinstance(params, dict) else {},
+        began_wall=began_wall,
+        expires_wall=began_wall + duration_s if duration_s and has_wall else 0.0,
+        undo={FAR_SIDE: [_read_name(each) for each in far_side]} if isinstance(far_side, list) else {},
+    )
+
+
+def _read_name(value: object) -> str:
+    return clean_line(str(value), MAX_NAME_LENGTH)
+
+
+def _read_number(value: object) -> float:
+    return float(value) if isinstance(value, int | float) and 0 < value < MAX_NUMBER else 0.0
