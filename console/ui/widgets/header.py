@@ -10,10 +10,11 @@ from textual.reactive import reactive
 
 from console.model.story import Harm, build_story
 from console.model.view import Mode, View
-from console.ui.formatting import format_age, format_clock, shorten_number
+from console.ui.formatting import format_age, format_clock, round_to_two_digits, shorten_number
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import (
     HARM_TONES,
+    UNIT_BY_STATE,
     LoadState,
     choose_console_word,
     find_last_interval,
@@ -63,9 +64,7 @@ def build_header_parts(
         (PartForm(95, line((f"no data {format_age(quiet)}", "warn"))),) if quiet else (),
         _build_detection(view) if connected else (),
         (PartForm(60, _build_load(view)),),
-        (PartForm(40, line((f"{len(view.active)}/{view.limit}", "strong"), (" injected", "dim"))),)
-        if connected
-        else (),
+        (PartForm(40, line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))),) if connected else (),
         (PartForm(91, line((clock or format_clock(view.now), "dim"))),) if connected else (),
     ]
     return [part for part in out if part and part[0].text]
@@ -99,7 +98,7 @@ def _build_state(view: View) -> Part:
 
 def _build_detection(view: View) -> Part:
     """Return that the engine's reports do not count as evidence, where that is so: detection then takes longer."""
-    return (PartForm(15, line(("data plane", "dim"))), PartForm(79, line(("data", "dim")))) if view.blind else ()
+    return (PartForm(15, line(("blind diagnosis", "dim"))), PartForm(79, line(("blind", "dim")))) if view.blind else ()
 
 
 _LOAD_OFF_WORDS = {LoadState.OFF: "load off", LoadState.DONE: "load off", LoadState.IDLE: "no load"}
@@ -119,7 +118,8 @@ def _build_load(view: View) -> Line:
         return line(("load silent", "warn"))
     if last is None or state in (LoadState.OFF, LoadState.DONE, LoadState.IDLE):
         return () if state not in _LOAD_OFF_WORDS else line((_LOAD_OFF_WORDS[state], "dim"))
-    return line((f"{shorten_number(last.ops)} ops/s", "bad" if state is LoadState.ZERO else "t"))
+    unit = UNIT_BY_STATE.get(state, "ops/s")
+    return line((f"{shorten_number(round_to_two_digits(last.ops))} {unit}", "bad" if state is LoadState.ZERO else "t"))
 
 
 def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
