@@ -82,7 +82,7 @@ def show_console(
         from console.settings import get_state_dir
         from console.ui.app import ConsoleApp
         from console.ui.app_runner import run_app
-        from console.ui.terminal.plain_characters import can_draw
+        from console.ui.terminal.plain_characters import needs_ascii
 
     check_screen_settings(settings.screen)
     app = ConsoleApp(
@@ -97,7 +97,7 @@ def show_console(
         fps=fps,
         columns=settings.screen.columns,
         notify=settings.screen.notify,
-        is_ascii=settings.screen.ascii or not can_draw(getattr(sys.__stderr__, "encoding", None)),
+        is_ascii=settings.screen.ascii or needs_ascii(os.environ, getattr(sys.__stderr__, "encoding", None)),
         read_drills=read_drills,
     )
     with show_prompts_by(partial(_show_prompt, app)):

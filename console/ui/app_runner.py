@@ -76,6 +76,8 @@ def run_app(app: ConsoleApp, *, mouse: bool = True) -> int:
     size = read_page_size(os.environ)
     for name in ("COLUMNS", "LINES"):  # if exported, they override the real size of the terminal
         os.environ.pop(name, None)
+    if size is None:
+        app.limit_colours(os.environ)
     ttys = list_terminals()
     try:
         with asyncio.Runner(loop_factory=_create_event_loop) as runner:

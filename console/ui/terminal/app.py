@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from rich.color import ColorSystem
@@ -59,6 +59,11 @@ class TerminalLink:
         return now - self._last_skipped_at < SLOW_LINK_S
 
 
+def is_gnu_screen(environ: Mapping[str, str]) -> bool:
+    """Return whether the terminal is GNU screen. It passes on COLORTERM, and garbles colours of 24 bits."""
+    return bool(environ.get("STY")) or (environ.get("TERM", "").startswith("screen") and not environ.get("TMUX"))
+
+
 class TerminalApp(App[int], inherit_bindings=False):
     """An app that writes to its terminal only the cells that changed."""
 
@@ -77,6 +82,11 @@ class TerminalApp(App[int], inherit_bindings=False):
         from .driver import TerminalDriver
 
         return TerminalDriver
+
+    def limit_colours(self, environ: Mapping[str, str]) -> None:
+        """Use no more colours than the terminal shows."""
+        if self.console._color_system is ColorSystem.TRUECOLOR and is_gnu_screen(environ):
+            self.console._color_system = ColorSystem.EIGHT_BIT
 
     def _display(self, screen: Screen[object], renderable: RenderableType | None) -> None:
         """Write to the terminal as Textual does, but only the cells that have changed."""
