@@ -26,9 +26,8 @@ class BareConnection:
         self.open = True  # a request can be sent, or another one
         self._address = address
         self._held = held  # it is used for more than one request
-        self.socket = socket.socket(
-            socket.AF_INET6 if ":" in address[0] else socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK
-        )
+        self.socket = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET)
+        self.socket.setblocking(False)
         self._number = self.socket.fileno()
         self._connected = False
         self._request = b""
@@ -70,10 +69,12 @@ class BareConnection:
         """
         try:
             self.socket.send(self._request)
-        except BlockingIOError:
-            loop.add_writer(self._number, self._send_now, loop)
         except OSError as error:
-            self._fail(error)
+            # During the handshake Linux answers EAGAIN, and macOS ENOTCONN.
+            if error.errno == errno.EAGAIN or (error.errno == errno.ENOTCONN and not self._connected):
+                loop.add_writer(self._number, self._send_now, loop)
+            else:
+                self._fail(self._read_error() or error)
         else:
             self._connected = True
             self.phase = "ReadTimeout"
@@ -81,7 +82,16 @@ class BareConnection:
 
     def _send_now(self, loop: asyncio.AbstractEventLoop) -> None:
         loop.remove_writer(self._number)
-        self._send(loop)
+        if error := self._read_error():
+            self._fail(error)
+        else:
+            self._connected = True
+            self._send(loop)
+
+    def _read_error(self) -> OSError | None:
+        """Return why the handshake failed. On macOS a send does not tell that."""
+        code = self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        return OSError(code, os.strerror(code)) if code else None
 
     def _read(self) -> None:
         try:

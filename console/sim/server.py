@@ -52,7 +52,7 @@ CLOSE_DEADLINE_S = 5.0
 CALL_DEADLINE_S = 10.0
 PD_PORT = 2379
 MAX_OWN_ADDRESSES = 240  # of one /24 on the loopback
-MAX_FOLDER_LENGTH = 90
+MAX_FOLDER_LENGTH = 86
 KUBECONFIG_NAME = "kubeconfig"
 
 
@@ -290,7 +290,7 @@ class SimServer:
         """Make the folder of the engines' sockets, which only this user can enter."""
         _remove_leftovers()
         self._folder = tempfile.mkdtemp(prefix="chaos-sim-")
-        if len(self._folder) > MAX_FOLDER_LENGTH:  # a socket's path has 107 bytes at most
+        if len(self._folder) > MAX_FOLDER_LENGTH:  # a socket's path has 103 bytes at most on macOS
             os.rmdir(self._folder)
             self._folder = tempfile.mkdtemp(prefix="chaos-sim-", dir="/tmp")
 

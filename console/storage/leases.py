@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import os
 import pwd
+import sys
 import time
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from sqlite3 import Connection
 
@@ -23,6 +25,7 @@ TICKET_LEASE_PREFIX = "tickets of "  # each console that has written a ticket ho
 _PTY_MAJORS = range(136, 144)  # major device numbers of pseudo terminals, 256 terminals each
 _TTY_MAJOR = 4  # the major device number of the machine's own terminals
 _TTY_COUNT = 64  # tty0 to tty63
+_BOOT_ID_BYTES = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +53,26 @@ def read_boot_id() -> str:
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="utf-8").strip()
     except OSError:
-        return "unknown"
+        return _read_macos_boot_id() or "unknown"
+
+
+@cache
+def _read_macos_boot_id() -> str:
+    """Return the id of this boot on macOS, and an empty text elsewhere. The time of the boot moves with the clock."""
+    import ctypes
+
+    ask = getattr(ctypes.CDLL(None), "sysctlbyname", None)
+    value = ctypes.create_string_buffer(_BOOT_ID_BYTES)
+    size = ctypes.c_size_t(_BOOT_ID_BYTES)
+    if ask is None or ask(b"kern.bootsessionuuid", value, ctypes.byref(size), None, ctypes.c_size_t(0)):
+        return ""
+    return value.value.decode()
 
 
 def read_boot_clock() -> float:
     """Return the seconds of a clock that all processes of this boot share and nobody can set."""
-    clock = getattr(time, "CLOCK_BOOTTIME", None)
-    return time.clock_gettime(clock) if clock is not None else time.monotonic()
+    # On macOS this clock counts the time of sleep too, which `time.monotonic` does not.
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def is_process_running(pid: int) -> bool:
@@ -71,13 +87,25 @@ def is_process_running(pid: int) -> bool:
 
 
 def read_process_stat(pid: int) -> tuple[str, str]:
-    """Return a process's state letter and start time (clock ticks since boot), or two empty strings if the kernel has
-    no /proc or no such process."""
+    """Return a process's state letter and start time (on Linux in clock ticks since boot), or two empty strings if
+    there is no such process."""
     try:
         # The process name before these fields may contain blanks and brackets.
         words = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
         return words[0], words[19]
     except (OSError, IndexError):
+        return ("", "") if sys.platform == "linux" else _read_stat_without_proc(pid)
+
+
+def _read_stat_without_proc(pid: int) -> tuple[str, str]:
+    """Tell a zombie from a running process. The start stays unknown: psutil shifts it when the clock is set."""
+    import psutil
+
+    try:
+        return "Z" if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE else "R", ""
+    except psutil.ZombieProcess:
+        return "Z", ""
+    except (psutil.Error, OSError):
         return "", ""
 
 

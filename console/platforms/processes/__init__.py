@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 from console.model.exit_codes import ExitCode
@@ -11,10 +12,15 @@ if TYPE_CHECKING:
     from .platform import ProcessPlatform
 
 
+def _is_local_supported() -> bool:
+    """Return whether this system lets the console watch its processes and start them again."""
+    return sys.platform == "linux"
+
+
 def _describe_nearby() -> str:
     from .discovery import describe_running
 
-    return describe_running()
+    return describe_running() if _is_local_supported() else ""
 
 
 def _build_address(given: GivenOptions) -> str:
@@ -22,6 +28,8 @@ def _build_address(given: GivenOptions) -> str:
         return ""
     if len(given) > 1:
         raise OpenError("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
+    if "local" in given and not _is_local_supported():
+        raise OpenError("--local needs Linux; use --pd URL to watch this cluster, or a lab in Docker", ExitCode.USAGE)
     return f"{LOCAL_SCHEME}{given['local']}" if "local" in given else f"{TIUP_SCHEME}{given['tiup']}"
 
 

@@ -9,6 +9,7 @@ import pwd
 import re
 import resource
 import shlex
+import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -64,6 +65,8 @@ class ProcessScratchHost(ScratchHost):
     """Scratch labs on this machine's loopback. A process belongs to a lab if its data lies in that lab's folder."""
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
+        if sys.platform != "linux":
+            raise PlatformError("a scratch lab of bare processes needs Linux")
         programs = _find_in_folder(Path(folder)) if folder else _find_in_tiup(spec.tag)
         if folder and spec.version:
             await asyncio.to_thread(_check_version, programs["tikv"], spec)

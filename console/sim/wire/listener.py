@@ -2,7 +2,8 @@
 
 Frozen: the Linux kernel accepts connections and no process reads, as with a stopped process; requests of that time are
 answered after the thaw. Hole: the accept queue is kept full, and Linux drops SYNs to a full queue, so a new connection
-times out as with a DROP rule (on other systems a hole is frozen instead). The port stays reserved while it is refused.
+times out as with a DROP rule (on other systems a hole is frozen instead). On Linux the port stays reserved while it is
+refused; macOS lets a connection to a reserved port hang.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ MAX_BACKLOG = 1024
 MAX_CONNECTIONS = 512
 ENDLESS_S = 86_400.0
 CAN_DROP_SYNS = sys.platform == "linux"
+CAN_RESERVE_PORTS = sys.platform == "linux"
 
 
 class PortState(StrEnum):
@@ -59,6 +61,8 @@ class PortListener:
         self._reserving_socket.bind((host, port))
         self.host = host
         self.port = int(self._reserving_socket.getsockname()[1])
+        if not CAN_RESERVE_PORTS:
+            self._reserving_socket.close()
         self.state = PortState.REFUSED
         self._listening_socket: socket.socket | None = None
         self._transports: set[asyncio.Transport] = set()

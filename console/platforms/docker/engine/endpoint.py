@@ -18,6 +18,7 @@ from .errors import EngineError
 
 DEFAULT_SOCKET = "default socket"
 DEFAULT_URL = "unix:///var/run/docker.sock"
+DESKTOP_SOCKET = ".docker/run/docker.sock"  # in the home folder; Docker Desktop may leave out its link in /var/run
 DEADLINE_S = 5.0
 MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
@@ -114,7 +115,13 @@ def _build_context_endpoint(context: Any) -> EngineEndpoint:
         if tls is not None and url.startswith("http://"):  # the SDK writes this for a context without verification
             url = url.replace("http://", "https://", 1)
         return EngineEndpoint(url, f"context {context.Name}", _is_remote(url), tls)
-    return EngineEndpoint(DEFAULT_URL, DEFAULT_SOCKET)
+    return EngineEndpoint(_find_default_url(), DEFAULT_SOCKET)
+
+
+def _find_default_url() -> str:
+    desktop = os.path.expanduser(f"~/{DESKTOP_SOCKET}")
+    is_desktop_alone = not os.path.exists(DEFAULT_URL.removeprefix("unix://")) and os.path.exists(desktop)
+    return f"unix://{desktop}" if is_desktop_alone else DEFAULT_URL
 
 
 def _read_context(name: str | None) -> Any:

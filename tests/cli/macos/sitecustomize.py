@@ -1,0 +1,63 @@
+"""Imitates macOS in each Python process with this folder on its path: BSD's sockets, no Linux calls, no /proc."""
+
+import errno
+import os
+import select
+import socket
+import sys
+import time
+
+LINUX_ONLY = {
+    os: ("pidfd_open", "sched_setaffinity", "sched_getaffinity", "pipe2", "eventfd", "fdatasync", "O_PATH"),
+    select: ("epoll",),
+    socket: ("SOCK_NONBLOCK", "SOCK_CLOEXEC", "AF_NETLINK", "TCP_INFO", "TCP_KEEPIDLE", "SO_PEERCRED"),
+    time: ("CLOCK_BOOTTIME",),
+}
+
+
+class BsdSocket(socket.socket):
+    """A socket whose handshake is never over at once, and which has no address of 127/8 but the first."""
+
+    __slots__ = ("is_opening",)
+
+    def connect_ex(self, address):
+        self.is_opening = True
+        return super().connect_ex(address)
+
+    def send(self, *arguments):
+        if getattr(self, "is_opening", False):
+            self.is_opening = False
+            raise OSError(errno.ENOTCONN, "Socket is not connected")
+        return super().send(*arguments)
+
+    def bind(self, address):
+        if isinstance(address, tuple) and address[0].startswith("127.") and address[0] != "127.0.0.1":
+            raise OSError(errno.EADDRNOTAVAIL, "Can't assign requested address")
+        super().bind(address)
+
+
+def hide_kernel_files(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc", "/sys/")):
+        raise FileNotFoundError(errno.ENOENT, "No such file or directory", arguments[0])
+
+
+def imitate_macos():
+    # These choose their compiled parts by the system's name.
+    import ctypes  # noqa: F401
+    import sysconfig
+    import urllib.request  # noqa: F401
+
+    import psutil  # noqa: F401
+
+    sysconfig.get_config_vars()
+    for module, names in LINUX_ONLY.items():
+        for name in names:
+            vars(module).pop(name, None)
+    sys.modules.pop("selectors", None)
+    socket.socket = BsdSocket
+    sys.platform = "darwin"
+    sys.addaudithook(hide_kernel_files)
+
+
+if sys.platform == "linux":
+    imitate_macos()

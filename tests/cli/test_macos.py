@@ -1,0 +1,58 @@
+"""Test the real commands on macOS, which is imitated on Linux."""
+
+import json
+import time
+from pathlib import Path
+
+import pytest
+
+from console.sim.server import SimServer
+
+from .test_command_line import run_console
+
+pytestmark = pytest.mark.thorough
+
+
+@pytest.fixture
+def run_on_macos(tmp_path):
+    def run(*words, **environment):
+        imitation = str(Path(__file__).with_name("macos"))
+        return run_console(*words, PYTHONPATH=imitation, CHAOS_CONSOLE_HOME=str(tmp_path / "state"), **environment)
+
+    return run
+
+
+def test_a_simulated_cluster_is_healthy(run_on_macos):
+    done = run_on_macos("status", "--sim")
+    assert "GREEN" in done.stdout, done.stderr
+
+
+def test_a_cluster_is_watched_through_pd(run_on_macos):
+    with SimServer() as server:
+        done = run_on_macos("status", "--pd", ",".join(server.addresses.pd.values()))
+    assert "GREEN" in done.stdout, done.stderr
+
+
+def test_the_watchdog_reverts_a_fault(run_on_macos):
+    with SimServer() as server:
+        place = ("--docker-host", server.addresses.docker_host)
+        done = run_on_macos("inject", "kill", "tikv1", "--duration", "2", *place)
+        assert done.returncode == 0, done.stderr
+        while not (reverts := [row for row in read_audit(run_on_macos) if "watchdog" in row.values()]):
+            time.sleep(0.5)
+    assert "complete" in str(reverts).lower()
+
+
+def read_audit(run):
+    return [json.loads(line) for line in run("audit", "export").stdout.splitlines()]
+
+
+def test_a_demo_is_recorded(run_on_macos, tmp_path):
+    done = run_on_macos("demo", "--record", str(tmp_path / "demo.cast"), "--seed", "1")
+    assert done.returncode == 0, done.stderr
+
+
+def test_local_says_that_it_needs_linux(run_on_macos):
+    done = run_on_macos("status", "--local")
+    (line,) = done.stderr.splitlines()
+    assert "--local needs Linux" in line
