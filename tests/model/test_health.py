@@ -205,3 +205,21 @@ def test_a_port_that_never_answered_as_pd_does_is_no_member_that_is_well() -> No
         t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}
     )
     assert judge_member(cluster, "pd0").condition is Condition.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("probe", "beat_at", "sick_until", "level"),
+    [
+        (SILENT_PROBE, 1.0, -1.0, Level.RED),
+        (SILENT_PROBE, 9.0, -1.0, Level.BLIND),
+        (SILENT_PROBE, 1.0, 12.0, Level.BLIND),
+        (REFUSED_PROBE, 1.0, 12.0, Level.RED),
+    ],
+)
+def test_a_majority_that_only_the_console_misses_is_not_lost(probe, beat_at, sick_until, level) -> None:
+    cluster = replace(
+        build_store_cluster(replace(probe, down_since=5.0)),
+        stores={"tikv1": Store("tikv1", replace(build_pd_store("Up"), beat_at=beat_at))},
+        observer=Observer(sick_since=9.0, sick_until=sick_until, late_ms=300.0),
+    )
+    assert judge_level(cluster, ()) is level

@@ -137,7 +137,9 @@ async def test_it_stands_where_it_was_begun(here: LocalSession) -> None:
     assert told.elsewhere
     assert told.t == NOW
     assert told.began < NOW - 4.9
-    assert here.operations.marks == [(told.began, "fault")]
+    timing = here.operations._timing
+    timing.update(here.actor.injections, (), None, Cluster())
+    assert timing.list_fault_marks() == [(told.began, "fault")]
 
 
 async def test_what_was_over_before_we_looked_is_history(here: LocalSession) -> None:

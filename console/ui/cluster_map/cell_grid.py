@@ -54,7 +54,7 @@ def fit_grid(count: int, columns: int, rows: int) -> CellGrid | None:
     """Return the grid with the largest cells in which so many find room; None if there is none."""
     for size in CELL_SIZES:
         most_in_row = (columns + size.gap_columns) // (size.columns + size.gap_columns)
-        if most_in_row:
+        if most_in_row >= min(count, 2):  # one column would read as a list
             lines = math.ceil(count / most_in_row)
             grid = CellGrid(size, math.ceil(count / lines), lines)
             if grid.rows <= rows:

@@ -29,6 +29,7 @@ from console.ui.vantage_words import choose_ailment_glyph, choose_ailment_tone
 from .canvas import INJECTED_MARK
 
 MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
+MAX_COUNTED_WORD = 8  # characters of an ailment that leave room for a count in the narrowest box
 _MAX_COUNTED_CELLS = 120  # more than a box can show
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
@@ -258,7 +259,7 @@ class MapReader:
         if worst is not None:
             word, tone = _name_ailment(worst)
             alike = sum(ailments[name].word == worst.word for name in ailing)
-            status = (f"{alike} {word}", tone)
+            status = (f"{alike} {word}" if len(word) <= MAX_COUNTED_WORD or alike > 1 else word, tone)
             detail = (clean_text(ailing[0]) + (f" +{len(ailing) - 1}" if ailing[1:] else ""), tone)
         is_injected = not self._injected.isdisjoint(names)
         return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)

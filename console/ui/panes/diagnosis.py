@@ -20,6 +20,7 @@ from console.model.fault import Injection
 from console.model.story import Harm, build_story
 from console.model.text import clean_block, format_duration
 from console.model.view import View
+from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
@@ -333,10 +334,10 @@ class DiagnosisView(Pane):
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
-            if run.incident in self.view.causes:
-                return line(("watching", "dim"))
-            is_open = any(cause.incident.id == run.incident for cause in build_story(self.view).causes)
-            return line(("recovering" if is_open else "ended", "dim"))
+            cause = next((each for each in build_story(self.view).causes if each.incident.id == run.incident), None)
+            if cause is not None and not cause.is_in_force:
+                return line(("recovering", "dim"))
+            return line(("watching" if run.incident in self.view.causes else "ended", "dim"))
         if run.author == RULES_AUTHOR and diagnosis is not None:
             return line(("by rules " if self.body_width > NAME_WIDTH * 2 else "", "dim"), _build_severity(diagnosis))
         word, style = _describe_status(run)
@@ -368,7 +369,8 @@ def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is
         head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
         return [head, *_wrap_paragraph(diagnosis.narrative, columns)]
     rest = diagnosis.narrative.partition(". ")[2]
-    headline = f"{diagnosis.headline} ({format_confidence(diagnosis.confidence)})."
+    confidence = "" if diagnosis.fault == FaultWord.UNKNOWN else f" ({format_confidence(diagnosis.confidence)})"
+    headline = f"{diagnosis.headline}{confidence}."
     label, indent = (line(("rules", "head")), 7) if is_beside_model else (EMPTY_LINE, 0)
     rows = _wrap_paragraph(headline, columns, "strong", label, indent)
     return rows + (_wrap_paragraph(rest, columns, indent=indent) if rest else [])

@@ -34,7 +34,11 @@ ONCE_MORE_S = 3.0
 
 def _list_what_keys_need(view: View) -> tuple[bool, ...]:
     """Return whether there is a fault to revert, evidence to show, and something for a card."""
-    return bool(view.active), view.diagnosis is not None, bool(view.timers or view.cluster.consistency)
+    return (
+        bool(view.active) and view.playback is None,
+        view.diagnosis is not None,
+        bool(view.timers or view.cluster.consistency),
+    )
 
 
 class Panes(ErrorBoundary):

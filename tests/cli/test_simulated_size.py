@@ -1,0 +1,27 @@
+"""Test the options that give a simulated cluster its size."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.cli.common import CommandError, read_simulated_size
+
+
+@pytest.mark.parametrize(
+    ("stores", "zones", "size"), [(None, None, (3, 0)), (6, None, (6, 0)), (9, 3, (9, 3)), (None, 5, (5, 5))]
+)
+def test_every_zone_has_a_store(stores, zones, size) -> None:
+    assert read_simulated_size(sim=True, stores=stores, zones=zones) == size
+
+
+@pytest.mark.parametrize(
+    ("sim", "stores", "zones", "message"),
+    [
+        (None, 6, None, "--stores needs --sim"),
+        (False, None, 3, "--zones needs --sim"),
+        (True, 4, 5, "--zones 5 needs at least 5 stores, not 4"),
+    ],
+)
+def test_an_impossible_size_is_refused(sim, stores, zones, message) -> None:
+    with pytest.raises(CommandError, match=message):
+        read_simulated_size(sim=sim, stores=stores, zones=zones)
