@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.symptoms import Witness
-from console.model.cluster import Cluster, Member, StoreMetrics
+from console.model.cluster import Cluster, Member, Probe, StoreMetrics
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
@@ -44,7 +44,7 @@ class HungDiskDetector(Detector):
         if metrics.rates.get("append_n") != 0 or metrics.rates.get("probe_n") != 0:
             self._clear_store(name, metrics.at - metrics.seconds / 2, ledger)
             return
-        has_run = name in self._still_since or metrics.seconds <= MAX_SCRAPE_GAP_S
+        has_run = name in self._still_since or _has_run_between(metrics, cluster.get_port_probe(name))
         since = self._still_since.setdefault(name, metrics.at - min(metrics.seconds, FRESH_SCRAPE_S))
         # Those tests can be turned off, so an idle store would look the same.
         is_cluster_writing = any(s.metrics.rates.get("append_n") for s in cluster.stores.values() if s.metrics)
@@ -70,6 +70,12 @@ class HungDiskDetector(Detector):
         _, since = self._behind[name]
         if probe.reach is Reach.OK and probe.at - max(since, probe.since) >= MIN_BEHIND_S:
             ledger.report(Symptom.DISK_HANGS, name, member.applied_at, witness=Witness.MEMBERS, is_extreme=True)
+
+
+def _has_run_between(metrics: StoreMetrics, probe: Probe) -> bool:
+    """Return whether a store ran between its last two scrapes: they are close, or it answered all the while."""
+    has_answered = probe.reach is Reach.OK and probe.since <= metrics.at - metrics.seconds
+    return has_answered or metrics.seconds <= MAX_SCRAPE_GAP_S
 
 
 def _is_observed(name: str, cluster: Cluster) -> bool:

@@ -1,0 +1,20 @@
+"""Test that a hung disk is found between scrapes that are far apart, and that a pause is not taken for one."""
+
+import pytest
+
+from console.detect.detectors.hung_disks import HungDiskDetector
+from console.detect.ledger import Ledger
+from console.model.cluster import Cluster, Probe, Store, StoreMetrics
+from console.model.observation import Reach
+
+from .builders import run_detector
+
+
+@pytest.mark.parametrize(("answers_since", "is_hung"), [(0.0, True), (58.0, False)], ids=["answered", "was paused"])
+def test_a_standstill_between_distant_scrapes_counts_if_the_store_answered(answers_since: float, is_hung: bool) -> None:
+    metrics = StoreMetrics(60.0, {"slow_score": 32.0}, {"append_n": 0.0, "probe_n": 0.0}, 15.0)
+    probes = {"tikv1": {"status": Probe(Reach.OK, since=answers_since, at=60.0)}}
+    ledger = Ledger()
+    cluster = Cluster(t=60.0, stores={"tikv1": Store("tikv1", metrics=metrics)}, probes=probes)
+    run_detector(HungDiskDetector(), ledger, cluster)
+    assert bool(ledger.active) is is_hung
