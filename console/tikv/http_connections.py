@@ -8,6 +8,7 @@ Errors have the names of flight records (docs/flight-record.md), which are httpx
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import importlib
 import os
@@ -71,8 +72,12 @@ class HttpError(Exception):
 class UnreadResponse:
     """An answer whose body has not been read yet."""
 
-    def __init__(self, answer: aiohttp.ClientResponse) -> None:
+    def __init__(self, answer: aiohttp.ClientResponse, deadline_s: float) -> None:
         self._answer = answer
+        self._deadline_s = deadline_s
+        # After a long body aiohttp 3.14 leaves its own deadline running, which fails the connection's next request.
+        if answer.connection is not None and answer.connection.protocol is not None:
+            answer.connection.protocol.read_timeout = None
         self.status_code = answer.status
 
     @property
@@ -80,9 +85,16 @@ class UnreadResponse:
         """The headers by name, in any letter case."""
         return self._answer.headers
 
-    def aiter_raw(self) -> AsyncIterator[bytes]:
-        """Yield the bytes as they arrive."""
-        return self._answer.content.iter_any()
+    async def aiter_raw(self) -> AsyncIterator[bytes]:
+        """Yield the bytes as they arrive. Raises HttpError if none arrive within the deadline."""
+        while not self._answer.content.at_eof():
+            try:
+                async with asyncio.timeout(self._deadline_s):
+                    piece = await self._answer.content.readany()
+            except TimeoutError as error:
+                raise HttpError("ReadTimeout", "") from error
+            if piece:
+                yield piece
 
 
 class HttpConnections:
@@ -132,7 +144,7 @@ class HttpConnections:
                 ssl=context or True,
                 server_hostname=name if context is not None and name else None,
             ) as answer:
-                yield UnreadResponse(answer)
+                yield UnreadResponse(answer, deadline_s)
         except aiohttp.ClientError as error:
             raise HttpError(*_describe_error(error)) from error
 
