@@ -78,10 +78,7 @@ def test_the_stall_that_is_said_is_the_true_one(act: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.parametrize("act", ["kill", "pause", "partition", "isolate-peers", "flapping", "stop", "latency"])
-def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: int, request) -> None:
-    if (act, seed) == ("isolate-peers", 2):
-        reason = "the estimate from the stores' counters is 15.4 s where the client counts 13 (docs/clients.md)"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
+def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: int) -> None:
     check_stall(act, seed)
 
 
