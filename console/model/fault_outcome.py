@@ -9,7 +9,7 @@ from .view import Timer, View
 
 UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
 NOT_NAMED = "not named"
-NOT_INJECTED = "not injected"
+NOT_INJECTED = "not injected here"
 DURING_ANOTHER = "during another fault"
 
 

@@ -88,7 +88,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
     if "SLOWED" in header or " LOST" in header:
         assert " info " not in diagnosis.splitlines()[0]
-    if (rate := re.search(r"clients: ([\d,]+) ops/s", topology)) is not None:
+    if (rate := re.search(r"clients: ([\d,]+) ops/s, slowed", topology)) is not None:
         assert f" {rate[1]} of the usual" in throughput
     stalled_s = find_seconds(r"clients stalled for (\d+) s", header)
     assert find_seconds(r"clients: stalled for (\d+) s", topology) == stalled_s
@@ -267,6 +267,6 @@ async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() 
     (view,) = await replay(replace(record, observations=kept), (record.duration,))
     async with open_app(view=view, size=(160, 48)) as driver:
         assert re.search(
-            r"kill tikv0 seen in 0.\d s · clients stalled \d+ s.* ▲ pause pd0 not injected · during another fault",
+            r"kill tikv0 seen in 0.\d s · clients stalled \d+ s.* ▲ pause pd0 not injected here · during another fault",
             read_body(driver.read_text("#faults")),
         )
