@@ -346,24 +346,23 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
 async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject, and wait until the injection has ended: it expired, an abort condition tripped, or it was reverted."""
     session = await start_session(options)
-    printed = len(session.timeline.events)
+    printed = set(session.timeline.events)  # a later line may be inserted before one of these
 
     def is_over() -> bool:
-        nonlocal printed
-        events = session.timeline.events
-        for event in events[printed:] if not as_json else ():
-            click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
-        printed = len(events)
+        for event in session.timeline.events:
+            if not as_json and event not in printed:
+                printed.add(event)
+                click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
         return not session.components.actor or not {i.id for i in session.components.actor.live} & set(ids)
 
     def is_revert_told() -> bool:
         is_over()
-        return any(event.source == "revert" for event in session.timeline.events[began:])
+        return any(event.source == "revert" and event.t >= began for event in session.timeline.events)
 
     ids: list[str] = []
     try:
         await _require_observed(session)
-        began = len(session.timeline.events)
+        began = session.now()
         if any(word in condition for condition in request.abort_if for word in ("throughput", "errors", "latency")):
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
         ids = [i.id for i in _require_injected(await session.operations.inject(request))]

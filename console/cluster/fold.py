@@ -19,7 +19,7 @@ from console.model.cluster import (
 )
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
-from console.model.consistency import CheckState
+from console.model.consistency import CheckState, Verdict
 from console.model.crash import LAST_WORDS_KIND
 from console.model.finite_number import read_finite
 from console.model.observation import (
@@ -44,6 +44,7 @@ from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
 MAX_CHECK_TICKS = 3600  # one a second
+MAX_EARLIER_CHECKS = 40
 SICK_FOR_S = 3.0
 _Folder = Callable[[Cluster, Observation], Cluster]
 
@@ -108,9 +109,26 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     except msgspec.ValidationError:
         return cluster
     before = cluster.consistency
-    earlier = before.ticks if before is not None and before.run == state.run else ()
+    earlier_checks = cluster.earlier_checks
+    if before is not None and before.run != state.run:
+        earlier_checks = (*earlier_checks, replace(before, ticks=()))[-MAX_EARLIER_CHECKS:]
+        before = None
     cluster = servers.add_check_interval(cluster, state, obs.t)
-    return replace(cluster, consistency=replace(state, ticks=(*earlier, *state.ticks)[-MAX_CHECK_TICKS:]))
+    check = _continue_check(before or CheckState(state.run), state)
+    return replace(cluster, consistency=check, earlier_checks=earlier_checks)
+
+
+def _continue_check(before: CheckState, state: CheckState) -> CheckState:
+    """Return the new state of a check together with what its earlier states have told."""
+    recorded = before.recorded
+    if state.ticks:
+        recorded = (state.ticks[0].began if recorded is None else recorded[0], state.ticks[-1].ended)
+    return replace(
+        state,
+        ticks=(*before.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
+        was_stale=before.was_stale or (state.stale_reads and before.judgement.verdict is not Verdict.VIOLATED),
+        recorded=recorded,
+    )
 
 
 def _fold_platform(cluster: Cluster, obs: Observation) -> Cluster:

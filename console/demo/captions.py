@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from console.faults.fault_catalogue import FAULTS
+from console.model.consistency import CheckState, Verdict
 from console.model.fault_outcome import FaultOutcome
-from console.model.incident import Vantage
 from console.model.text import clean_line, find_nearest
 from console.model.view import Timer
 
@@ -42,60 +42,49 @@ class AudienceGuess:
 
     def compare_with_truth(self, kind: str, component: str) -> str:
         """Return the truth, and whether the guess was correct."""
-        guess = "There was no guess" if not self.text else f"The audience said {self.text}"
+        truth = f"It was {kind} on {component}"
         if not self.text:
-            verdict = ""
-        elif self.text == f"{kind} {component}":
-            verdict = ": correct!"
-        else:
-            verdict = ": wrong"
-        return f"It was {kind} on {component}. {guess}{verdict}."
+            return f"{truth}, and there was no guess."
+        verdict = "correct" if self.text == f"{kind} {component}" else "wrong"
+        return f"{truth}, so the audience's guess, {self.text}, was {verdict}."
 
 
 WITNESS_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD's own figures"}
 
 
-class Caption(NamedTuple):
-    """A caption, with the seconds that are shown beside it in large figures."""
-
-    text: str
-    figure: str = ""
-
-
-def describe_detection(timer: Timer, addition: str = "") -> Caption:
-    """Describe which vantage point detected the fault first, and how much later PD did."""
-    seen = {lane: at - timer.zero for lane, at in timer.lanes if at is not None}
-    lane = min(seen, key=lambda name: seen[name])
+def describe_detection(timer: Timer) -> str:
+    """Describe how soon the console saw the fault, and whether PD has noticed it."""
+    seen = f"The console saw the fault after {(timer.detected or timer.zero) - timer.zero:.1f} s"
+    control_plane = "PD, the cluster's own control plane,"
     if timer.pd_noticed is None:
-        comparison = " PD has not noticed yet." if timer.pd_sees else " PD does not see this kind."
-    elif lane == Vantage.PD and timer.pd_noticed == timer.detected:
-        comparison = ""
-    else:
-        comparison = f" PD noticed it after {timer.pd_noticed - timer.zero:.1f} s."
-    return Caption(
-        f"DETECTED after {seen[lane]:.1f} s by {WITNESS_BY_LANE.get(lane, lane)}.{comparison} {addition}".strip(),
-        f"{seen[lane]:.1f}",
-    )
+        return f"{seen}, and {control_plane} {'has not noticed yet' if timer.pd_sees else 'cannot see it'}."
+    if timer.pd_noticed == timer.detected:
+        return f"{control_plane} was the first to notice the fault, after {timer.pd_noticed - timer.zero:.1f} s."
+    return f"{seen}, and {control_plane} noticed it after {timer.pd_noticed - timer.zero:.1f} s."
 
 
 def describe_explanations(explanations: list[str]) -> str:
     """Describe how the diagnosis changed with the evidence; return an empty text if it did not."""
     if len(explanations) < 2:
         return ""
-    return f"The first explanation was {explanations[0]}. With more evidence it became {explanations[-1]}."
+    return f"The console first suspected {explanations[0]}, and more evidence showed {explanations[-1]}."
 
 
-def build_summary(outcome: FaultOutcome, verdict: str, refused: str) -> Caption:
-    """Build the last caption: how soon the fault was seen, what clients felt, the refusal and the diagnosis."""
-    noticed = "never" if outcome.pd_noticed_s is None else f"after {outcome.pd_noticed_s:.1f} s"
-    parts = [f"{outcome.title}: {outcome.detection}, PD noticed {noticed}, {outcome.clients}."]
-    if refused:
-        parts.append(f"The guard refused {refused}.")
-    if verdict:
-        parts.append(f"Diagnosis: {verdict}.")
-    return Caption(
-        " ".join(parts), "" if outcome.detected_s is None or outcome.is_unnamed else f"{outcome.detected_s:.1f}"
-    )
+def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
+    """Return the last caption: how soon the fault was seen, what clients felt, and the verdict on the data."""
+    return f"The fault was {outcome.detection}, {outcome.clients}, and {_describe_data(check)}."
+
+
+def _describe_data(check: CheckState | None) -> str:
+    if check is None:
+        return "the data was not checked"
+    if check.judgement.verdict is Verdict.VALID:
+        return "the check found no lost or wrong data"
+    if check.judgement.verdict is not Verdict.VIOLATED:
+        return "the check has no verdict"
+    if check.was_stale:
+        return "the check caught the stale reads that it had asked for"
+    return "the check found a violation"
 
 
 def list_milestones(timer: Timer) -> list[tuple[str, float | None]]:

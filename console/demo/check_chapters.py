@@ -1,4 +1,4 @@
-"""The chapters of a demo that show the consistency check: its start, its verdict under a fault, and stale reads."""
+"""The consistency check of a demo, which runs throughout, and the chapters that talk about it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
 
-from .captions import Caption
 from .script import ScriptChapter
 from .stage import DemoStage
 
@@ -30,11 +29,18 @@ class CheckChapters:
         self._stage = stage
         self._note_deviation = note_deviation
         self._is_ours = False  # the demo started the check, and so ends it
+        self.is_refused = False  # at the latest try
         self.summary = ""  # of the verdicts so far, for the report
 
     @property
     def _state(self) -> CheckState:
         return self._session.consistency.state or CheckState("")
+
+    async def start_in_background(self) -> None:
+        """Start the check unless one runs. Where it is refused the demo goes on, and its card says so."""
+        if refusal := await self._start():
+            self._stage.print_line(f"the data is not checked: {refusal}")
+            self._session.report_act(f"the data is not checked: {refusal}")
 
     async def start_check(self, part: ScriptChapter) -> int | None:
         """Start the check; returns an exit code if it is refused."""
@@ -50,10 +56,9 @@ class CheckChapters:
         if refusal := await self._ensure_running():
             return refusal
         began = self._session.now()
-        await self._stage.wait_until(lambda: self._is_violated() or self._are_all_writing(began), WRITES_TIMEOUT_S)
+        await self._stage.wait_until(lambda: self.is_violated() or self._are_all_writing(began), WRITES_TIMEOUT_S)
         judgement = self._state.judge_window(began, self._session.now())
         if judgement.verdict is Verdict.VIOLATED:
-            self._note_deviation(f"the check found a violation: {judgement.reason}")
             self.summary = judgement.reason
         elif judgement.verdict is Verdict.VALID:
             stall = f"Some writes stalled for {self._state.longest_gap_s:.1f} s"
@@ -62,7 +67,7 @@ class CheckChapters:
         else:
             self.summary = f"The check has no verdict: {judgement.reason}."
             self._stage.print_line(self.summary)
-        self._stage.show_caption(Caption(self.summary))
+        self._stage.show_caption(self.summary)
         await self._stage.wait_for_presenter(part)
         return None
 
@@ -73,13 +78,13 @@ class CheckChapters:
         began = self._session.now()
         self._session.consistency.set_stale_reads(True)
         try:
-            is_caught = await self._stage.wait_until(self._is_violated, VIOLATION_TIMEOUT_S, skips=False)
+            is_caught = await self._stage.wait_until(self.is_violated, VIOLATION_TIMEOUT_S, skips=False)
         finally:
             self._session.consistency.set_stale_reads(False)
         if is_caught:
-            caught = f"Stale reads were caught after {self._session.now() - began:.1f} s."
+            caught = f"The check caught a stale read after {self._session.now() - began:.1f} s."
             self.summary = f"{self.summary} {caught}".strip()
-            self._stage.show_caption(Caption(caught))
+            self._stage.show_caption(caught)
             self._stage.print_line(f"caught: {self._state.judgement.reason}")
         else:
             self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f} s")
@@ -90,21 +95,34 @@ class CheckChapters:
         """End a check that the demo has started, which removes its keys."""
         if self._is_ours:
             self._is_ours = False
-            if (state := await self._session.consistency.stop()) is not None and state.trouble:
+            state = await self._session.consistency.stop() or self._state
+            if state.trouble:
                 self._note_deviation(f"the check: {state.trouble}")
+            if self.is_violated() and not state.was_stale:
+                self._note_deviation(f"the check found a violation: {state.judgement.reason}")
 
     async def _ensure_running(self) -> ExitCode | None:
-        """Start a check unless one runs. One that has found a violation keeps that verdict, so it is replaced."""
-        if self._is_violated():
-            await self.end_check()
-        if not self._session.consistency.is_running:
-            if refusal := await self._session.consistency.start(CheckRequest()):
-                self._note_deviation(f"the check was refused: {refusal}")
-                return ExitCode.REFUSED
-            self._is_ours = True
+        if refusal := await self._start():
+            self._note_deviation(f"the check was refused: {refusal}")
+            return ExitCode.REFUSED
         return None
 
-    def _is_violated(self) -> bool:
+    async def _start(self) -> str:
+        """Start a check unless one runs, and return why it is refused.
+
+        A check that has found a violation keeps that verdict, so it is replaced.
+        """
+        if self.is_violated():
+            await self.end_check()
+        if self._session.consistency.is_running:
+            return ""
+        refusal = await self._session.consistency.start(CheckRequest())
+        self.is_refused = bool(refusal)
+        self._is_ours = not refusal
+        return refusal
+
+    def is_violated(self) -> bool:
+        """Return whether the latest check has found a violation."""
         return self._state.judgement.verdict is Verdict.VIOLATED
 
     def _are_all_writing(self, since: float) -> bool:

@@ -292,10 +292,8 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
         notes = NotesFile(options.home)
 
-        def show_line(chapter: Chapter, line: str) -> None:
+        def show_line(chapter: Chapter, _: str) -> None:
             notes.write_chapter(chapter)
-            if line:
-                session.report_act(line)
 
         async def play_demo() -> None:
             try:

@@ -18,16 +18,19 @@ from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
 from console.model.platform import PlatformError
+from console.model.region_health import judge_regions
+from console.model.session_events import Noted
+from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL
 from console.observe.supervised_source import run_meanwhile
 
 from . import captions
-from .captions import AudienceGuess, Caption
+from .captions import AudienceGuess
 from .check_chapters import CheckChapters
 from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
-from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError, show_elections
+from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
 
 if TYPE_CHECKING:
     from console.observe.instance_facts import InstanceFacts
@@ -76,6 +79,9 @@ async def start_instances(session: Session, stopped: list[InstanceFacts]) -> Non
 SETTLE_S = 10.0  # until the cluster is called unhealthy
 HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
 LOAD_TIMEOUT_S = 30.0
+LIST_TIMEOUT_S = 10.0
+LOSS_TIMEOUT_S = 3.0  # the engine may report a death later than PD answers
+ELECTION_TIMEOUT_S = 30.0  # an election takes up to 20 s (docs/facts/tikv.md 7.4)
 DIAGNOSIS_TIMEOUT_S = 60.0
 RECOVERY_TIMEOUT_S = 90.0
 PD_TIMEOUT_S = 600.0  # how long to wait for PD's report while the presenter talks
@@ -96,7 +102,6 @@ class GuidedDemo:
         self._injected: list[int] = []  # chapters whose faults are still injected
         self._has_load = True
         self._explanations: list[str] = []  # the diagnosed faults, in their order
-        self._refused = ""
         self._is_recovered = False  # the latest revert has led to a healthy cluster
         self.reverts: list[Revert] = []
         self.deviations: list[str] = []  # each of them makes the demo a failure
@@ -206,7 +211,7 @@ class GuidedDemo:
         if not healthy and await self._repair_lab(part):
             healthy = await self._stage.wait_until(self._is_healthy, HEALTH_TIMEOUT_S, skips=False)
         if healthy:
-            self._stage.show_caption(Caption(part.shown_caption))
+            self._stage.show_caption(part.shown_caption)
         cluster = self._session.view().cluster
         self._stage.print_line(
             f"{self._count_healthy_stores()} of {len(cluster.stores)} stores are Up, "
@@ -230,14 +235,14 @@ class GuidedDemo:
         stopped = await list_stopped_instances(self._session)
         names = ", ".join(c.service for c in stopped)
         if not stopped:
-            self._stage.show_caption(Caption(f"The cluster is not healthy yet. {self._describe_unhealthy()}"))
+            self._stage.show_caption(f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
         elif self._options.auto:
             command = shlex.join(["docker", "start", *(c.name for c in stopped)])
             self._stage.print_line(f"{names} does not run; with Docker, `{command}` starts it")
             return False
         else:
             self._stage.next_step = f"starts {names}"
-            self._stage.show_caption(Caption(f"The cluster is not whole: {names} does not run; space starts it."))
+            self._stage.show_caption(f"The cluster is not whole: {names} does not run; space starts it.")
             await self._stage.wait_for_presenter(part)
             self._stage.next_step = ""
             await start_instances(self._session, stopped)
@@ -266,6 +271,7 @@ class GuidedDemo:
             self._stage.print_line(f"throughput is {sum(i.ops for i in intervals) / len(intervals):,.0f} ops/s")
         if not enough:
             self._note_deviation("no load was observed; the workload lane will stay empty")
+        await self._check.start_in_background()
         await self._stage.wait_for_presenter(part)
 
     async def _wait_for_foreign_load(self) -> bool:
@@ -274,7 +280,11 @@ class GuidedDemo:
         return is_serving_load(self._session.view().cluster)
 
     async def _inject_fault(self, part: ScriptChapter) -> int | None:
+        if not self._injected and not self._check.is_refused:
+            await self._check.start_in_background()
         await self._stage.wait_for_presenter(part)
+        if not part.refused:
+            self._stage.show_caption(f"Now: {self._describe_fault(part)}")
         self._session.hide_opinion(
             any(later.does is ChapterAct.GUESS for later in self._script.chapter[self._stage.number + 1 :])
         )
@@ -284,8 +294,7 @@ class GuidedDemo:
         result = await self._session.operations.inject(InjectionRequest(part.kind, target, part.params))
         if isinstance(result, Refusal):
             if result.code == part.refused:
-                self._refused = f"{part.kind} on {target} ({result.code})"
-                self._stage.show_caption(Caption(f"Refused: {result.reason}"))
+                self._stage.show_caption(f"The guard refuses: {result.reason}.")
                 self._stage.print_line(f"refused, as expected ({result.code}): {result.reason}")
                 await self._stage.wait_for_presenter(part)
                 return None
@@ -302,12 +311,37 @@ class GuidedDemo:
         return None
 
     async def _show_regions(self, part: ScriptChapter) -> None:
-        await show_elections(self._session, self._stage, part)
+        self._session.watch_regions(True)
+        try:
+            await self._follow_elections()
+            await self._stage.wait_for_presenter(part)
+        finally:
+            self._session.watch_regions(False)
+
+    async def _follow_elections(self) -> None:
+        """Wait until each region has a leader, and say how many had none."""
+        session = self._session
+        stage = self._stage
+        began = session.now()
+
+        def count_leaderless() -> int:
+            return sum(health.leader is None for health in judge_regions(session.view().cluster))
+
+        if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
+            stage.print_line("PD has not listed its regions")
+        elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
+            stage.print_line(f"{pluralize(count_leaderless(), 'region')} without a leader")
+            if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
+                timer = session.view().timer
+                after = f", {session.now() - timer.zero:.0f} s after the fault" if timer is not None else ""
+                stage.show_caption(f"The stars have moved: every region has a leader again{after}.")
+                stage.print_line(f"each has elected a new one{after}")
 
     async def _show_detection(self, part: ScriptChapter) -> None:
         deadline = self._options.detect_s
         view = self._session.view()
-        if not view.cluster.traits.shows_networks and any(i.kind == FaultWord.PARTITION for i in view.active):
+        is_partition = any(injection.kind == FaultWord.PARTITION for injection in view.active)
+        if view.blind or (is_partition and not view.cluster.traits.shows_networks):
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
         if not self._has_load:
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.WORKLOAD))
@@ -315,14 +349,17 @@ class GuidedDemo:
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):
                 self._note_skipped_lanes(part)
+            elif Vantage.PD in part.lanes:
+                await self._stage.wait_until(self._is_pd_decided, deadline)
             self._stage.show_caption(self._build_detection_caption(part))
         timer = self._session.view().timer
         for lane in VANTAGE_LANES:
             at = dict(timer.lanes).get(lane) if timer else None
             after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f} s"
             self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
-        if not self._list_detected_lanes():
-            self._note_deviation(f"nothing was detected within {deadline:.0f} s")
+        missed = f"nothing was detected within {deadline:.0f} s"
+        if not self._list_detected_lanes() and missed not in self.deviations:
+            self._note_deviation(missed)
         async with run_meanwhile("what PD says", self._wait_for_pd(part)):
             await self._stage.wait_for_presenter(part)
 
@@ -335,24 +372,24 @@ class GuidedDemo:
 
     async def _wait_for_pd(self, part: ScriptChapter) -> None:
         """Update the caption if PD reports the fault while the presenter still talks."""
-
-        def has_pd_noticed() -> bool:
-            timer = self._session.view().timer
-            return timer is not None and timer.pd_noticed is not None
-
-        if not self._list_detected_lanes() or has_pd_noticed():
+        if not self._list_detected_lanes() or self._is_pd_decided():
             return
-        if await self._session.wait_until(has_pd_noticed, PD_TIMEOUT_S):
+        if await self._session.wait_until(self._is_pd_decided, PD_TIMEOUT_S):
             self._stage.show_caption(self._build_detection_caption(part))
+
+    def _is_pd_decided(self) -> bool:
+        """Return whether PD has noticed the fault, or has no way to."""
+        timer = self._session.view().timer
+        return timer is not None and (timer.pd_noticed is not None or not timer.pd_sees)
 
     def _list_detected_lanes(self) -> set[str]:
         timer = self._session.view().timer
         self._follow_explanation()
         return {lane for lane, at in timer.lanes if at is not None} if timer else set()
 
-    def _build_detection_caption(self, part: ScriptChapter) -> Caption:
+    def _build_detection_caption(self, part: ScriptChapter) -> str:
         timer = self._session.view().timer
-        return captions.describe_detection(timer, part.caption) if timer is not None else Caption(part.shown_caption)
+        return part.shown_caption if timer is None else f"{captions.describe_detection(timer)} {part.caption}".strip()
 
     def _follow_explanation(self) -> None:
         verdict = next(reversed([*self._session.view().verdicts.values()]), None)
@@ -381,7 +418,7 @@ class GuidedDemo:
             if run.diagnosis is None:
                 self._stage.print_line(f"{run.author}: {run.error or 'no answer yet'}")
             self._follow_explanation()
-            self._stage.show_caption(Caption(captions.describe_explanations(self._explanations) or part.shown_caption))
+            self._stage.show_caption(captions.describe_explanations(self._explanations) or part.shown_caption)
             author = run.author if run.diagnosis else "rules"
             self._stage.print_line(f"{author}: {best.fault} of {best.component}, {format_confidence(best.confidence)}")
             self._stage.print_line(best.narrative)
@@ -397,7 +434,7 @@ class GuidedDemo:
     async def _revert_fault(self, part: ScriptChapter) -> None:
         results = await self._revert_all("the demo reverts it")
         if not results:
-            self._stage.show_caption(Caption("There was nothing left to revert."))
+            self._stage.show_caption("There was nothing left to revert.")
         for result in results:
             outcome = f"{result.outcome.value} in {result.seconds:.1f} s"
             self._stage.print_line(f"{result.kind} on {result.component}: {outcome}")
@@ -405,16 +442,22 @@ class GuidedDemo:
                 self._stage.print_line(f"    {sentence}")
             if self._guess.requested or self._guess.text:
                 truth = self._guess.compare_with_truth(result.kind, result.component)
-                self._stage.show_caption(Caption(truth))
+                self._stage.show_caption(truth)
                 self._stage.print_line(truth)
-        await self._check.end_check()
-        await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
+        # The check covers the recovery too, but the incident of a violation lasts as long as its check.
+        await self._stage.wait_until(lambda: self._has_recovered() or self._check.is_violated(), RECOVERY_TIMEOUT_S)
+        if self._check.is_violated():
+            await self._check.end_check()
+            await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
         self._is_recovered = self._session.view().level is Level.GREEN
+        if self._is_recovered and results and not (self._guess.requested or self._guess.text):
+            self._stage.show_caption("The cluster is healthy again, and nothing of the fault is left.")
         self._stage.print_line(
             "the cluster has recovered"
             if self._is_recovered
             else f"the cluster is not healthy yet: {self._describe_unhealthy()}"
         )
+        await self._check.end_check()
         await self._stage.wait_for_presenter(part)
 
     def _has_recovered(self) -> bool:
@@ -435,16 +478,16 @@ class GuidedDemo:
         return results
 
     async def _show_report(self, part: ScriptChapter) -> None:
+        await self._check.end_check()
         timer = self._session.timing.fault_timer
         run = self._session.diagnoser.find_run(timer.incident) if timer is not None else None
         if timer is not None:
             outcome = build_outcome(timer, self._session.view())
-            self._stage.show_caption(captions.build_summary(outcome, run.verdict if run else "", self._refused))
+            self._stage.show_caption(captions.summarize_demo(outcome, self._session.consistency.state))
             for milestone, at in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
         if self._check.summary:
-            self._stage.show_caption(Caption(self._check.summary))
             self._stage.print_line(self._check.summary)
         if run is not None and run.verdict:
             self._stage.print_line(f"the diagnosis compared with the truth: {run.verdict}")
@@ -460,10 +503,14 @@ class GuidedDemo:
         if part.does is ChapterAct.GUESS:
             self._guess.requested = True
         if part.does is ChapterAct.INJECT:  # the fault is injected only when the presenter continues
-            caption = f"Next: {f'{part.kind} on {self._options.target}.' if self._options.target else caption}"
-        self._stage.show_caption(Caption(caption))
+            caption = f"Next: {self._describe_fault(part)}"
+        self._stage.show_caption(caption)
         self._stage.print_line("")
+
+    def _describe_fault(self, part: ScriptChapter) -> str:
+        return f"{part.kind} on {self._options.target}." if self._options.target else part.shown_caption
 
     def _note_deviation(self, text: str) -> None:
         self.deviations.append(text)
+        self._session.tell(Noted(self._session.now(), "demo", text, "warn"))
         self._stage.print_line(text)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -39,38 +39,47 @@ class ChapterAct(StrEnum):
     REPORT = "report"
 
 
-# The title and caption of a chapter if the script gives none.
-DEFAULT_TEXTS = {
-    ChapterAct.HEALTH: ("Health", "The cluster before any fault."),
-    ChapterAct.LOAD: ("Load", "The clients' throughput in the last interval, not the average since the start."),
-    ChapterAct.INJECT: ("Fault", "A fault is injected on purpose."),
-    ChapterAct.REGIONS: ("Regions", "Regions that lose their leader elect a new one."),
-    ChapterAct.DETECT: (
-        "Detection",
-        "Four vantage points, each with its own clock. The cluster's own control plane is one of them.",
-    ),
-    ChapterAct.DIAGNOSE: ("Diagnosis", "What happened, how we know, and what the clients feel."),
-    ChapterAct.GUESS: ("Your guess", "What is broken, and where? The panes show all that is known."),
-    ChapterAct.CHECK: ("Check", "Clients of our own read and write, and every answer is held against all others."),
-    ChapterAct.VERDICT: ("Verdict", "Writes stall until new leaders are elected. Is anything lost meanwhile?"),
-    ChapterAct.STALE_READS: ("Stale reads", "The clients ask followers for their own data, which may be old."),
-    ChapterAct.REVERT: ("Revert", "Every fault is reverted, and the result is checked."),
-    ChapterAct.REPORT: ("Report", "The results."),
-}
+class ActDefaults(NamedTuple):
+    """The pane that an action highlights, and its title and caption if the script gives none."""
 
-SIGHT_BY_ACT = {
-    ChapterAct.HEALTH: Sight.TOPOLOGY,
-    ChapterAct.LOAD: Sight.THROUGHPUT,
-    ChapterAct.INJECT: Sight.TOPOLOGY,
-    ChapterAct.REGIONS: Sight.REGIONS,
-    ChapterAct.DETECT: Sight.TIMER,
-    ChapterAct.DIAGNOSE: Sight.DIAGNOSIS,
-    ChapterAct.GUESS: Sight.TOPOLOGY,
-    ChapterAct.CHECK: Sight.CONSISTENCY,
-    ChapterAct.VERDICT: Sight.CONSISTENCY,
-    ChapterAct.STALE_READS: Sight.CONSISTENCY,
-    ChapterAct.REVERT: Sight.TOPOLOGY,
-    ChapterAct.REPORT: Sight.TIMER,
+    sight: Sight
+    title: str
+    caption: str
+
+
+DEFAULTS_BY_ACT = {
+    ChapterAct.HEALTH: ActDefaults(
+        Sight.TOPOLOGY, "Health", "Each region of the data has copies on several stores, and a star marks its leader."
+    ),
+    ChapterAct.LOAD: ActDefaults(
+        Sight.THROUGHPUT, "Load", "Clients read and write all the time, and the chart shows how much they get done."
+    ),
+    ChapterAct.INJECT: ActDefaults(Sight.TOPOLOGY, "Fault", "A fault is injected on purpose."),
+    ChapterAct.REGIONS: ActDefaults(
+        Sight.TOPOLOGY, "Elections", "A region that loses its leader serves nobody until it has elected a new one."
+    ),
+    ChapterAct.DETECT: ActDefaults(
+        Sight.TIMER, "Detection", "Who notices first: this console, or PD, the cluster's own control plane?"
+    ),
+    ChapterAct.DIAGNOSE: ActDefaults(
+        Sight.DIAGNOSIS, "Diagnosis", "The console explains the failure from what it saw, without being told the fault."
+    ),
+    ChapterAct.GUESS: ActDefaults(Sight.TOPOLOGY, "Your guess", "What is broken, and where?"),
+    ChapterAct.CHECK: ActDefaults(
+        Sight.THROUGHPUT, "Check", "A check reads and writes keys of its own, and holds each answer against all others."
+    ),
+    ChapterAct.VERDICT: ActDefaults(
+        Sight.THROUGHPUT, "Verdict", "Is any write lost while the regions elect new leaders?"
+    ),
+    ChapterAct.STALE_READS: ActDefaults(
+        Sight.THROUGHPUT,
+        "Stale reads",
+        "To show that it can fail, the check asks followers, whose data may be old.",
+    ),
+    ChapterAct.REVERT: ActDefaults(
+        Sight.TOPOLOGY, "Revert", "The console reverts the fault, and verifies that the cluster is whole again."
+    ),
+    ChapterAct.REPORT: ActDefaults(Sight.CARD, "Result", "The card shows what was measured."),
 }
 
 
@@ -95,12 +104,12 @@ class ScriptChapter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def shown_title(self) -> str:
         """The title, or the default of the action."""
-        return self.title or DEFAULT_TEXTS[self.does][0]
+        return self.title or DEFAULTS_BY_ACT[self.does].title
 
     @property
     def shown_caption(self) -> str:
         """The caption as one paragraph, or the default of the action."""
-        return " ".join(self.caption.split()) or DEFAULT_TEXTS[self.does][1]
+        return " ".join(self.caption.split()) or DEFAULTS_BY_ACT[self.does].caption
 
 
 class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

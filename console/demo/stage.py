@@ -7,44 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from console.model.region_health import judge_regions
-from console.model.text import pluralize
 from console.model.view import Chapter
 
-from .captions import Caption
-from .script import SIGHT_BY_ACT, Script, ScriptChapter
+from .script import DEFAULTS_BY_ACT, Script, ScriptChapter
 
 if TYPE_CHECKING:
     from console.session.live import Session
-
-LIST_TIMEOUT_S = 10.0
-LOSS_TIMEOUT_S = 3.0  # the engine may report a death later than PD answers
-ELECTION_TIMEOUT_S = 30.0  # an election takes up to 20 s (docs/facts/tikv.md 7.4)
-
-
-async def show_elections(session: Session, stage: DemoStage, part: ScriptChapter) -> None:
-    """Watch the regions until each has a leader, and then until the presenter continues."""
-    began = session.now()
-
-    def count_leaderless() -> int:
-        return sum(health.leader is None for health in judge_regions(session.view().cluster))
-
-    session.watch_regions(True)
-    try:
-        if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
-            stage.print_line("PD has not listed its regions")
-        elif await stage.wait_until(lambda: count_leaderless() > 0, LOSS_TIMEOUT_S):
-            lost = pluralize(count_leaderless(), "region")
-            stage.print_line(f"{lost} without a leader")
-            if await stage.wait_until(lambda: not count_leaderless(), ELECTION_TIMEOUT_S):
-                timer = session.view().timer
-                after = f", {session.now() - timer.zero:.0f} s after the fault" if timer is not None else ""
-                stage.show_caption(Caption(f"{lost} had no leader. Each has elected one{after}."))
-                stage.print_line(f"each has elected a new one{after}")
-        await stage.wait_for_presenter(part)
-    finally:
-        session.watch_regions(False)
-
 
 DETECTION_TIMEOUT_S = 30.0  # PD may report a fault only after 20 s or more; the demo continues without it
 MIN_SKIP_DELAY_S = 2.0  # an accidental second `space` does not skip the step that has just begun
@@ -81,7 +49,7 @@ class DemoStage:
         self._options = options
         self.number = 0  # of the present chapter, from 0
         self.next_step = ""  # what `space` does, if it is not the next chapter
-        self._caption = Caption("")
+        self._caption = ""
         self._aborted = self._going_back = self._skip = self._waiting = False
         self._continue = asyncio.Event()
         self._until: float | None = None  # when the present wait for the cluster ends
@@ -115,7 +83,7 @@ class DemoStage:
         self._going_back = False
         self.number -= 1
 
-    def show_caption(self, caption: Caption) -> None:
+    def show_caption(self, caption: str) -> None:
         """Show this caption with the present chapter."""
         self._caption = caption
         self._session.set_chapter(self._build_chapter())
@@ -132,13 +100,12 @@ class DemoStage:
             number=self.number + 1,
             total=len(parts),
             title=part.shown_title,
-            caption=self._caption.text,
+            caption=self._caption,
             waiting=self._waiting,
             notes=part.notes,
             following=following,
-            figure=self._caption.figure,
             until=self._until,
-            sight=SIGHT_BY_ACT[part.does],
+            sight=DEFAULTS_BY_ACT[part.does].sight,
         )
 
     # -- waiting ----------------------------------------------------------------------------------------------------
@@ -168,7 +135,7 @@ class DemoStage:
             skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
             return self._aborted or self._going_back or skipped or condition()
 
-        if skips and not condition():
+        if skips and not self._options.auto and not condition():
             self._until = began + seconds
             self.show_caption(self._caption)
         await self._session.wait_until(is_over, real)

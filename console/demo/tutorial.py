@@ -47,28 +47,28 @@ def _has_pd_noticed(view: View) -> bool:
 TUTORIAL_STEPS = (
     TutorialStep(
         "Break",
-        "Choose a store with j and k. f lists the faults: choose kill, read the preview, press enter.",
-        "The detection timer started before the engine was called.",
+        "Choose a store with j and k, press f, choose kill, and confirm the preview with enter.",
+        "The store is dead, and the timer shows who notices it when.",
         lambda _, now: "kill" in _list_injected_kinds(now),
         kind="kill",
     ),
     TutorialStep(
         "Watch",
-        "The map shows the dead store, the chart what clients lose. PD is the last to notice (pane 4): wait for it.",
-        "Between the first lane and the last one the cluster itself was wrong about its own state.",
+        "Watch the timer until PD, the cluster's own control plane, has noticed the dead store.",
+        "Until now the cluster was wrong about its own state.",
         lambda _, now: _has_pd_noticed(now),
         Sight.TIMER,
     ),
     TutorialStep(
         "Ask",
-        "Pane 5 has the diagnosis. E shows its evidence, and E again goes back. When you have read it, d asks anew.",
+        "Read the diagnosis, show and hide its evidence with E, and then ask anew with d.",
         "The rules that wrote it were never told what you did.",
         lambda then, now: now.diagnosis is not None and now.diagnosis.started >= then.now,
         Sight.DIAGNOSIS,
     ),
     TutorialStep(
         "Revert",
-        "Pane 3 lists the live faults, and x reverts the one that is there.",
+        "Press x to revert the fault that this pane lists.",
         "COMPLETE means that the result was checked: the store runs, answers, and PD reports it as Up.",
         lambda _, now: not now.active,
         Sight.FAULTS,
@@ -76,8 +76,8 @@ TUTORIAL_STEPS = (
     ),
     TutorialStep(
         "Type",
-        "Actions have commands, too. Type  :inject pause pd-leader  and enter, then enter again under the preview.",
-        "tab completes; :help lists the words.",
+        "Type  :inject pause pd-leader  and enter, and confirm the preview with enter.",
+        "Every action has such a command, and tab completes it.",
         lambda _, now: "pause" in _list_injected_kinds(now),
         kind="pause",
     ),
@@ -86,12 +86,14 @@ TUTORIAL_STEPS = (
         "ctrl+r reverts everything at once, from anywhere, without asking.",
         "After it nothing can be injected until somebody arms the console and gives a reason.",
         lambda _, now: bool(now.disarmed) and not now.active,
+        Sight.FAULTS,
     ),
     TutorialStep(
         "Arm",
-        "A arms the console again. Type a reason: it goes to the audit log.",
+        "Press A to arm the console again, and type a reason for the audit log.",
         "That was all. ? shows every key where you are; q reverts everything, quits, and prints a card.",
         lambda then, now: bool(then.disarmed) and not now.disarmed,
+        Sight.FAULTS,
     ),
 )
 

@@ -69,6 +69,10 @@ class Waits:
         """Return whether clients feel a request that takes so long."""
         return ms > max(MIN_SLOWDOWN * self.usual_ms, self.usual_ms + MIN_DELAY_MS)
 
+    def summarize(self) -> str:
+        """Return the worst in a few words; empty if clients did not feel it."""
+        return f"slowed to {self.worst_ms:,.0f} ms a request" if self.is_slow(self.worst_ms) else ""
+
 
 @dataclass(frozen=True, slots=True)
 class LoadAccount:
@@ -141,10 +145,11 @@ class ClientAccount:
         if reads is not None and reads.stall.has_happened:
             return f"own reads {reads.stall.summarize(bound)}"
         if load is not None and load.is_by_client and load.usual and load.intervals >= RECENT_INTERVALS:
-            is_felt = load.lowest < MIN_NORMAL_SHARE * load.usual or load.waits.is_slow(load.waits.worst_ms)
-            return "clients slowed" if is_felt else "clients felt nothing"
+            if load.lowest < MIN_NORMAL_SHARE * load.usual:
+                return f"clients slowed by {100 * (1 - load.lowest / load.usual):.0f} %"
+            return f"clients {load.waits.summarize() or 'felt nothing'}"
         if reads is not None and reads.is_whole:
-            return "own reads slowed" if reads.waits.is_slow(reads.waits.worst_ms) else "own reads did not stall"
+            return f"own reads {reads.waits.summarize() or 'did not stall'}"
         return "clients not measured"
 
 
@@ -199,7 +204,7 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
 
     A stall needs an interval in which every store counted nothing, which a mere slowdown does not give. A client that
     has ended leaves empty intervals too, so the requests must have come back, or the console's own reads must have
-    stalled meanwhile. The intervals at both edges count for the time that their missing requests would have taken.
+    stalled since `began`. The intervals at both edges count for the time that their missing requests would have taken.
     """
     intervals = cluster.workload.intervals
     usual = median([interval.ops for interval in intervals if interval.t <= began][-USUAL_INTERVALS:] or [0.0])
@@ -223,7 +228,7 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
         onset = first_empty.scraped_at - _sum_missing_s((i for i in (*before, *low) if i.t <= first_empty.t), usual)
         rounds = [result for result in cluster.reads.rounds if onset < result.t <= (*low, *after)[-1].t]
         stalled_until = [result.t - result.seconds / 2 for result in rounds if result.is_stall]  # their last attempts
-        if after or stalled_until:
+        if after or max(stalled_until, default=began) > began:
             # A client that catches up hides the end of its stall in the counters, but the reads have seen that end.
             counted_s = _sum_missing_s((*before, *low, *after), usual)
             longest_s = max(longest_s, counted_s, max(stalled_until, default=onset) - onset)

@@ -390,6 +390,7 @@ class Cluster(Struct, frozen=True):
     platform: str = DEFAULT_PLATFORM
     platform_notes: tuple[str, ...] = ()  # such as the servers that are not watched
     consistency: CheckState | None = None  # the check that runs, or the last one
+    earlier_checks: tuple[CheckState, ...] = ()  # oldest first, without their ticks
     leader: str | None = None  # PD leader according to the most recent good answer
     member_names: Mapping[str, str] = EMPTY_MAPPING  # PD's name of a member -> component
     member_count: int = 0  # in PD's list; a member that has never started has no name there

@@ -120,6 +120,9 @@ class CheckState(Struct, frozen=True):
     unled: tuple[str, ...] = ()  # the stores that lead none of its keys
     oracles: tuple[OracleResult, ...] = ()  # known at its end
     is_cluster_gone: bool = False  # another cluster has replaced its own, so it has left no keys
+    # The fold adds these from the states that it has seen.
+    was_stale: bool = False  # stale reads were asked for before any violation was found
+    recorded: tuple[float, float] | None = None  # the first and the last time at which its clients were at work
 
     @property
     def is_running(self) -> bool:

@@ -138,17 +138,15 @@ class Sight(StrEnum):
     FAULTS = "faults"
     TIMER = "timer"
     DIAGNOSIS = "diagnosis"
-    REGIONS = "regions"
-    CONSISTENCY = "consistency"
+    CARD = "card"
 
 
 @dataclass(frozen=True, slots=True)
 class Chapter:
     """The caption of a guided demo: `number` of `total`.
 
-    `notes` are for the presenter, `following` is the title of the next chapter, `figure` a large number beside the
-    caption, `passes`: `space` skips the present task, `until`: when the demo stops waiting for the cluster (session
-    time).
+    `notes` are for the presenter, `following` is the title of the next chapter, `passes`: `space` skips the present
+    task, `until`: when the demo stops waiting for the cluster (session time).
     """
 
     number: int
@@ -158,10 +156,9 @@ class Chapter:
     waiting: bool = False  # `space` continues
     notes: str = ""
     following: str = ""
-    figure: str = ""
     passes: bool = False
     until: float | None = None
-    sight: Sight | None = None  # the screen opens it when the chapter begins
+    sight: Sight | None = None  # the screen highlights or opens it
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,15 +142,15 @@ class CheckController:
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
             self._tell(Noted(now, "check", "the consistency check has begun", "act"))
+            if state.unled:
+                self._tell(Noted(now, "check", state.describe_unled(), "warn"))
             self._has_begun.set()
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
             self._tell(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
-        if state.unled and before is not None and state.unled != before.unled:
-            self._tell(Noted(now, "check", state.describe_unled(), "warn"))
         if not state.is_running:
             text = "; ".join(filter(None, (format_counts(state.judgement), state.judgement.reason, state.trouble)))
             is_good = state.judgement.verdict is Verdict.VALID and not state.trouble
-            self._tell(Noted(now, "check", f"the consistency check has ended: {text}", "good" if is_good else "bad"))
+            self._tell(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
         """Let reads go to followers, or to leaders again. Returns False if no check is recording."""

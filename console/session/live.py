@@ -180,7 +180,7 @@ class Session:
         changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
             self.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
-        self.timeline.observe(obs, pipeline.cluster)
+        self.timeline.observe(obs, pipeline.cluster, pipeline.detection.incidents)
         if changed:
             self._report_incidents()
         if changed or obs.kind == "tick":

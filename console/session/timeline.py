@@ -1,17 +1,19 @@
-"""The event timeline of a session: one line per event, up to `MAX_EVENTS`."""
+"""The event timeline of a session: one short line for each event, up to `MAX_EVENTS`."""
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import replace
 
 from console.boundary.shapes import read_mapping
-from console.model.cluster import Cluster, name_vantage
+from console.model.client_course import Loss, trace_clients
+from console.model.cluster import Cluster, EngineEvent
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import LAST_WORDS_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import Outcome
-from console.model.incident import Incident, Vantage
+from console.model.incident import Incident
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
 from console.model.private_text import hide_private
 from console.model.session_events import (
@@ -25,20 +27,21 @@ from console.model.session_events import (
     RunEnded,
     SessionEvent,
 )
-from console.model.text import clean_line, pluralize
+from console.model.text import clean_line, format_duration, pluralize
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
+from console.model.vocabulary import Symptom
 
 MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
+SAME_EVENT_S = 5.0  # reports on one component that lie so close together are of one event
+# The engine's `stop` and `restart` only follow its `die` and `start`.
 WORDING_BY_ACTION = {
     "die": ("exited", "bad"),
     "kill": ("got signal {signal}", "warn"),
     "pause": ("paused", "warn"),
     "unpause": ("resumed", "good"),
     "start": ("started", "good"),
-    "stop": ("stopped", "warn"),
-    "restart": ("restarted", "warn"),
     "oom": ("ran out of memory", "bad"),
     "update": ("got new limits", "warn"),
     "destroy": ("removed", "bad"),
@@ -54,11 +57,15 @@ class Timeline:
         self._events: deque[TimelineEvent] = deque()
         self._frozen: tuple[TimelineEvent, ...] | None = ()
         self._is_presented = False
-        self._cluster = Cluster()  # as observed last
         self._leader: str | None = None
         self._sources: dict[str, bool] = {}
         self._seen: set[tuple[str, str]] = set()
         self._ended: set[str] = set()
+        self._last_actions: dict[str, str] = {}  # of the engine, by component
+        self._engine_warnings: dict[str, float] = {}  # the time of the engine's latest bad news, by component
+        self._first_signs: dict[str, TimelineEvent] = {}  # the latest line that opened an incident, by component
+        self._loss: Loss | None = None  # that clients suffer now
+        self._clients_t = 0.0  # of the latest count of what clients got
         self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
 
     @property
@@ -68,8 +75,8 @@ class Timeline:
             self._frozen = tuple(self._events)
         return self._frozen
 
-    def add_event(self, t: float, source: str, text: str, tone: str = "info") -> None:
-        """Add one line; untrusted text is cleaned here."""
+    def add_event(self, t: float, source: str, text: str, tone: str = "info") -> TimelineEvent:
+        """Add one line and return it; untrusted text is cleaned here."""
         text = clean_line(text, MAX_LINE_LENGTH)
         event = TimelineEvent(t, source, hide_private(text) if self._is_presented else text, tone)
         position = 0  # an event that is reported late is inserted at its own time
@@ -79,6 +86,7 @@ class Timeline:
             self._events.popleft()
         self._events.insert(max(0, len(self._events) - position), event)
         self._frozen = None
+        return event
 
     def present(self) -> None:
         """Remove what an audience should not read from all events, now and later."""
@@ -87,9 +95,13 @@ class Timeline:
         self._events = deque(replace(event, text=hide_private(event.text)) for event in kept)
         self._frozen = None
 
-    def observe(self, obs: Observation, cluster: Cluster) -> None:
-        """Add the lines that follow from an observation itself."""
-        self._cluster = cluster
+    def observe(self, obs: Observation, cluster: Cluster, incidents: Sequence[Incident] = ()) -> None:
+        """Add the lines that follow from an observation: of the cluster, of its open incidents, and of clients."""
+        open_incidents = [incident for incident in incidents if incident.ended is None]
+        for incident in open_incidents:
+            self._add_response(incident)
+        if open_incidents or self._loss is not None:
+            self._add_client_changes(obs.t, cluster, incidents)
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.kind == LAST_WORDS_KIND and "error" in read_mapping(obs.data):
@@ -114,10 +126,48 @@ class Timeline:
         )
         if wording is None or ends_with_instance:
             return
+        if event.action == "kill" and event.signal_name in ("9", "KILL"):
+            return  # the exit follows at once
+        if event.action == "start" and self._last_actions.get(event.service) == "start":
+            return
+        self._last_actions[event.service] = event.action
+        if wording[1] != "good":
+            self._engine_warnings[event.service] = event.t
+            self._remove_first_sign(event)
         text = wording[0].format(signal=event.signal or "?")
         code = "" if event.exit_code is None else f" with code {event.exit_code}"
         where = f" on {instance.host}" if instance is not None and instance.host else ""
         self.add_event(event.t, source, f"{event.service} {text}{code}{where}", wording[1])
+
+    def _remove_first_sign(self, event: EngineEvent) -> None:
+        """Remove the line of a vantage point that was faster than the engine, whose line says more."""
+        sign = self._first_signs.pop(event.service, None)
+        if sign is not None and abs(event.t - sign.t) <= SAME_EVENT_S and sign in self._events:
+            self._events.remove(sign)
+
+    def _add_client_changes(self, t: float, cluster: Cluster, incidents: Sequence[Incident]) -> None:
+        """Add that clients slow down, stall or are served again, by the same course as the chart."""
+        counts = (cluster.workload.intervals, cluster.reads.rounds)
+        counted_t = max((series[-1].t for series in counts if series), default=0.0)
+        if counted_t == self._clients_t:
+            return
+        self._clients_t = counted_t
+        course = trace_clients(cluster, incidents)
+        who = "own reads" if course.is_by_reads else "clients"
+        before = self._loss
+        loss = self._loss = course.present_loss
+        if loss is not None and loss.stall.has_happened:
+            if before is None or not before.stall.has_happened:
+                self.add_event(t, "clients", f"{who} stall", "bad")
+        elif loss is not None:
+            if before is None and not loss.stall.present_s:
+                self.add_event(t, "clients", f"{who} slow down", "warn")
+        elif before is not None and course.losses and course.losses[-1].ended < course.intervals[-1].t:
+            stall = course.losses[-1].stall
+            if stall.has_happened:
+                self.add_event(t, "clients", f"{who} are served again after {format_duration(stall.longest_s)}", "good")
+            else:
+                self.add_event(t, "clients", f"{who} are at full speed again", "good")
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:
         for source in cluster.sources.values():
@@ -141,7 +191,7 @@ class Timeline:
             case Injected():
                 self._add_injection(event)
             case RevertBegun() if event.source and event.injections:
-                text = f"reverting {pluralize(len(event.injections), 'injection')}: {event.reason}"
+                text = f"reverting {pluralize(len(event.injections), 'fault')}: {event.reason}"
                 self.add_event(event.t, event.source, text, "act")
             case FaultRemoved():
                 self._faulty.pop(event.injection.id, None)
@@ -167,27 +217,43 @@ class Timeline:
         self.add_event(event.began, "operator", f"{text}, by another process" if event.elsewhere else text, "act")
 
     def _add_incident(self, t: float, incident: Incident) -> None:
-        """Add the first detection by each vantage point, PD's own notice, and the end of the incident."""
-        noticed = incident.find_pd_notice()
-        for vantage, seen in incident.find_detection_times().items():
-            if vantage != Vantage.PD:
-                name = "clients" if vantage == Vantage.WORKLOAD else name_vantage(vantage, self._cluster)
-                self._add_detection(incident, vantage, seen, f"by {name}")
-            elif seen != noticed:
-                self._add_detection(incident, vantage, seen, "in PD's data")
-        if noticed is not None:
-            self._add_detection(incident.keep_pd_statements(), Vantage.PD, noticed, "PD noticed")
+        """Add the first sign of an incident, the cluster's response, and its end."""
+        self._add_first_sign(incident)
+        self._add_response(incident)
         if incident.ended is None:
             self._ended.discard(incident.id)
         elif incident.id not in self._ended:
             self._ended.add(incident.id)
             self._add_end(t, incident)
 
-    def _add_detection(self, incident: Incident, vantage: str, seen: float, words: str) -> None:
-        if (incident.id, words) not in self._seen:
-            self._seen.add((incident.id, words))
-            first = next(f for f in incident.findings if f.vantage == vantage and seen in (f.seen, f.again))
-            self.add_event(max(seen, incident.opened), "detected", f"{words}: {first.text}", "bad")
+    def _add_first_sign(self, incident: Incident) -> None:
+        """Add the earliest finding, unless the engine's line has told it. The timer has all vantage points."""
+        signs = [f for f in incident.findings if not (f.is_aftermath or f.is_left_over)]
+        if not signs or not self._is_new(incident, "first sign"):
+            return
+        first = min(signs, key=lambda finding: finding.seen)
+        component = first.component or incident.component
+        reported = self._engine_warnings.get(component)
+        is_reported = reported is not None and abs(reported - first.seen) <= SAME_EVENT_S
+        if not is_reported and first.seen != incident.find_pd_notice():
+            t = max(first.seen, incident.opened)
+            self._first_signs[component] = self.add_event(t, "detected", first.text, "bad")
+
+    def _add_response(self, incident: Incident) -> None:
+        """Add that PD has noticed an incident, and that leaders have moved."""
+        if (incident.id, "notice") not in self._seen and (noticed := incident.find_pd_notice()) is not None:
+            self._seen.add((incident.id, "notice"))
+            stated = next(f for f in incident.keep_pd_statements().findings if noticed in (f.seen, f.again))
+            self.add_event(max(noticed, incident.opened), "detected", f"PD noticed: {stated.text}", "bad")
+        for finding in incident.findings:
+            if finding.symptom is Symptom.LEADERS_LEFT and self._is_new(incident, f"leaders of {finding.component}"):
+                self.add_event(finding.seen, "detected", finding.text, "warn")
+
+    def _is_new(self, incident: Incident, what: str) -> bool:
+        """Return whether an incident has no such line yet, and note that it has one now."""
+        is_new = (incident.id, what) not in self._seen
+        self._seen.add((incident.id, what))
+        return is_new
 
     def _add_end(self, t: float, incident: Incident) -> None:
         if incident.component == CHECKED_COMPONENT:

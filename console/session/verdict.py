@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from console.diagnose.pipeline import JudgedIncident
-from console.model.diagnosis import Diagnosis, format_confidence
+from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, Revert
 from console.model.incident import Finding, Incident
 from console.model.ticket import identify_cause
@@ -130,11 +130,10 @@ def score_injection(injection: Injection, revert: Revert, judged: Sequence[Judge
     incident = judged_incident.incident
     first = max(zero, incident.opened, min(t for f in incident.findings for t in list_effect_times(zero, f))) - zero
     correct = is_correct_diagnosis(diagnosis.fault, revert.kind) and _is_component_correct(diagnosis, revert)
-    what = f"{diagnosis.fault} of {diagnosis.component}, {format_confidence(diagnosis.confidence)}"
-    return (
-        f"detected after {first:.1f} s, diagnosed as {what}: {describe_verdict(diagnosis, revert, zero)}",
-        "good" if correct else "warn",
-    )
+    what = f"{diagnosis.fault} of {diagnosis.component}"
+    if correct:
+        return f"seen after {first:.1f} s, rightly named {what}", "good"
+    return f"seen after {first:.1f} s, but diagnosed as {what}", "warn"
 
 
 def _is_component_correct(diagnosis: Diagnosis, revert: Revert) -> bool:

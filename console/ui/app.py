@@ -58,6 +58,7 @@ CORE_SCREENS = {
     "audit": "audit:AuditScreen",
     "kpis": "kpis:KpisScreen",
     "services": "services:ServicesScreen",
+    "card": "card:CardScreen",
 }
 
 

@@ -11,7 +11,9 @@ import math
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from itertools import groupby, zip_longest
 from pathlib import Path
+from typing import NamedTuple
 
 from rich.console import Console
 from rich.terminal_theme import TerminalTheme
@@ -21,7 +23,7 @@ from console.detect.crashes import is_ending_fault, list_possible_crashes, list_
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import list_components
-from console.model.consistency import format_judgement
+from console.model.consistency import CheckState, format_judgement
 from console.model.crash import SILENT_END
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.fault_outcome import NOT_NAMED, FaultOutcome, build_outcome
@@ -31,24 +33,37 @@ from console.model.text import (
     clean_line,
     escape_markdown,
     escape_markdown_cell,
+    format_duration,
     format_table_head,
     join_words,
     pluralize,
 )
-from console.model.view import Mode, View
+from console.model.view import Mode, Timer, View
 
 from .formatting import format_seconds
-from .panes.check_line import draw_check_line
+from .panes.check_line import draw_check_legend, draw_check_line
 from .styled_text import EMPTY_LINE, Line, count_cells, get_plain_text, line, pad, wrap
 from .themes import CARD_BACKGROUND, CARD_STYLES
 from .widgets.chart import AXIS_WIDTH, draw_chart, fit_time_axis
 
 CARD_COLUMNS = 100
 CHART_ROWS = 9
+MIN_CHART_ROWS = 4
+MAX_CHART_ROWS = 18
+LABEL_WIDTH = 10
+COLUMN_GAP = 2
 MAX_OUTCOMES = 40  # the latest ones
 MAX_TEXT_LENGTH = 300
-_TITLES = ("fault", "seen after", "PD noticed", "clients meanwhile")
+_FAULT_TITLES = ("fault", "lasted", "seen after", "PD noticed", "clients meanwhile")
+_INCIDENT_TITLES = ("incident without an injection", "clients meanwhile")
 _PLAIN_NAME_PATTERN = re.compile(r"(tikv|pd|tidb|tiflash|ticdc|tiproxy|store|ycsb|load)-?\d{0,4}")
+
+
+class Table(NamedTuple):
+    """The titles of some columns, and their rows."""
+
+    titles: tuple[str, ...]
+    rows: Sequence[tuple[str, ...]]
 
 
 class ClosingCard:
@@ -57,13 +72,16 @@ class ClosingCard:
     def __init__(self, view: View) -> None:
         self._view = view
         self._aliases = _choose_aliases(view.cluster)
-        self._outcomes = [build_outcome(timer, view) for timer in view.timers[-MAX_OUTCOMES:]]
+        faults = [timer for timer in view.timers if timer.injection]
+        self._fault_count = len(faults)
+        self._faults = dict(list(enumerate(faults, 1))[-MAX_OUTCOMES:])  # by their numbers
+        self._incidents = [timer for timer in view.timers if not timer.injection][-MAX_OUTCOMES:]
 
     @property
     def has_content(self) -> bool:
         """Whether anything has happened."""
         cluster = self._view.cluster
-        return bool(self._outcomes or cluster.crashes or cluster.consistency)
+        return bool(self._view.timers or cluster.crashes or cluster.consistency)
 
     @property
     def title(self) -> str:
@@ -71,27 +89,37 @@ class ClosingCard:
         view = self._view
         origin = "a simulated" if view.mode is Mode.SIMULATED or view.was_simulated else "a live"
         stores = pluralize(len(list_components(view.cluster, Role.STORE)), "store")
-        return f"Chaos Console: {pluralize(len(view.timers), 'fault')} on {origin} TiKV cluster of {stores}"
+        return f"Chaos Console: {pluralize(self._fault_count, 'fault')} on {origin} TiKV cluster of {stores}"
 
     def format_text(self) -> str:
         """Return the card for a terminal, without the chart."""
-        return "\n".join(get_plain_text(row).rstrip() for row in self._list_lines(with_chart=False))
+        rows = (get_plain_text(row).rstrip() for row in self._draw_words(CARD_COLUMNS))
+        return "\n".join([self.title, "", *rows])
 
     def format_markdown(self, picture: str) -> str:
         """Return the card as Markdown, which shows the picture with this file name."""
-        rows = [f"| {' | '.join(escape_markdown_cell(c, MAX_TEXT_LENGTH) for c in row)} |" for row in self._list_rows()]
-        table = [*format_table_head(*_TITLES), *rows, ""] if rows else []
+        tables = list[str]()
+        for titles, rows in self._list_tables():
+            cells = (" | ".join(escape_markdown_cell(cell, MAX_TEXT_LENGTH) for cell in row) for row in rows)
+            tables += [*format_table_head(*titles), *(f"| {row} |" for row in cells), ""]
         facts = [f"- **{label}:** {escape_markdown(text, MAX_TEXT_LENGTH)}" for label, text in self._list_facts()]
-        return "\n".join([f"## {self.title}", "", *table, *facts, "", f"![What clients got]({picture})", ""])
+        return "\n".join([f"## {self.title}", "", *tables, *facts, "", f"![What clients got]({picture})", ""])
 
     def draw_svg(self) -> str:
         """Return the card with the chart of the whole session as a picture that loads nothing."""
         console = Console(file=io.StringIO(), record=True, width=CARD_COLUMNS, color_system="truecolor")
-        for row in self._list_lines(with_chart=True):
+        heading = [line((self.title, "strong")), EMPTY_LINE]
+        for row in (*heading, *self._draw_words(CARD_COLUMNS), *self._draw_chart(CARD_COLUMNS, CHART_ROWS)):
             console.print(Text.assemble(*((text, CARD_STYLES.get(style, "")) for text, style in row)), crop=True)
         theme = TerminalTheme(CARD_BACKGROUND, (255, 255, 255), [CARD_BACKGROUND] * 8)
         svg = console.export_svg(title="Chaos Console", theme=theme, unique_id="card")
         return re.sub(r"\s*@font-face \{.*?\}", "", svg, flags=re.DOTALL)
+
+    def draw_body(self, columns: int, rows: int) -> list[Line]:
+        """Return the card without its title for a screen, with the chart if that has room."""
+        words = [EMPTY_LINE, *self._draw_words(columns)]
+        chart_rows = min(MAX_CHART_ROWS, rows - len(words) - 4)  # beside a gap, its heading and the check's lines
+        return words if chart_rows < MIN_CHART_ROWS else words + self._draw_chart(columns, chart_rows)
 
     def save(self, folder: Path) -> Path:
         """Write the picture and the Markdown, and return the path of the latter. Raises OSError."""
@@ -108,65 +136,156 @@ class ClosingCard:
             text = re.sub(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", self._aliases[name], text)
         return clean_line(hide_private(text), MAX_TEXT_LENGTH)
 
-    def _list_rows(self) -> list[tuple[str, ...]]:
-        return [self._build_row(outcome) for outcome in self._outcomes]
+    def _list_tables(self) -> list[Table]:
+        """Return the table of faults and that of other incidents, if they have rows."""
+        faults = [self._build_fault_row(number, timer) for number, timer in self._faults.items()]
+        outcomes = (build_outcome(timer, self._view) for timer in self._incidents)
+        incidents = [(self._hide_names(outcome.title), _describe_clients(outcome)) for outcome in outcomes]
+        return [table for table in (Table(_FAULT_TITLES, faults), Table(_INCIDENT_TITLES, incidents)) if table.rows]
 
-    def _build_row(self, outcome: FaultOutcome) -> tuple[str, ...]:
-        title = outcome.title if outcome.is_injected or self._view.playback else f"{outcome.title} (not injected)"
-        missing = "not yet" if outcome.is_in_force else "never"
-        if outcome.began_before_session:
-            missing = "—"
-        seen, noticed = (
-            missing if s is None else format_seconds(s) for s in (outcome.detected_s, outcome.pd_noticed_s)
-        )
-        return (
-            self._hide_names(title),
-            NOT_NAMED if outcome.is_unnamed else seen,
-            noticed,
-            outcome.clients.removeprefix("clients "),
-        )
+    def _build_fault_row(self, number: int, timer: Timer) -> tuple[str, ...]:
+        outcome = build_outcome(timer, self._view)
+        title = self._hide_names(outcome.title)
+        if self._fault_count > 1:
+            title = f"{number:>{len(str(self._fault_count))}} {title}"
+        lasted = "not over" if timer.reverted is None else format_duration(timer.reverted - timer.zero)
+        return title, lasted, _describe_detection(outcome), _describe_notice(outcome, timer), _describe_clients(outcome)
 
     def _list_facts(self) -> list[tuple[str, str]]:
+        facts = [*self._list_check_facts(), *self._list_crash_facts()]
+        if left_out := self._fault_count - len(self._faults):
+            facts.append(("left out", f"the first {pluralize(left_out, 'fault')}"))
+        return facts
+
+    def _list_crash_facts(self) -> list[tuple[str, str]]:
         cluster = self._view.cluster
         incidents = self._view.incidents
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
         ordered = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
         if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered)):
             facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {SILENT_END}")))
-        if not facts:
-            facts.append(("crashes", "none was seen" if cluster.instances else "not visible from PD alone"))
-        check = cluster.consistency
-        facts.append(("data", "not checked" if check is None else self._hide_names(format_judgement(check.judgement))))
-        if left_out := len(self._view.timers) - len(self._outcomes):
-            facts.append(("left out", f"the first {pluralize(left_out, 'fault')}"))
-        return facts
+        return facts or [("crashes", "none was seen" if cluster.instances else "not visible from PD alone")]
 
-    def _list_lines(self, *, with_chart: bool) -> list[Line]:
-        lines = [line((self.title, "strong")), EMPTY_LINE]
-        if rows := self._list_rows():
-            lines += [*_draw_table(rows), EMPTY_LINE]
+    def _list_check_facts(self) -> list[tuple[str, str]]:
+        """Return the verdict of each check, with the faults that it covered and the way in which it read."""
+        checks = self._list_checks()
+        facts = list[tuple[str, str]]()
+        for check in checks:
+            facts.append(("data", self._hide_names(format_judgement(check.judgement))))
+            facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
+        unchecked = [n for n, timer in self._faults.items() if not any(_overlaps(check, timer) for check in checks)]
+        if checks and unchecked:
+            facts.append(("data", f"not checked during {self._name_faults(unchecked)}"))
+        return facts or [("data", "not checked")]
+
+    def _list_checks(self) -> list[CheckState]:
+        cluster = self._view.cluster
+        return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
+
+    def _describe_coverage(self, check: CheckState) -> str:
+        whole = [number for number, timer in self._faults.items() if _covers(check, timer)]
+        partly = [number for number, timer in self._faults.items() if _overlaps(check, timer) and number not in whole]
+        parts = [f"throughout {self._name_faults(whole)}"] if whole else []
+        if partly:
+            parts.append(f"during a part of {self._name_faults(partly)}")
+        return " and ".join(parts) or "during no fault"
+
+    def _name_faults(self, numbers: Sequence[int]) -> str:
+        """Return `the fault`, `fault 2` or `faults 1 to 4 and 7`."""
+        if self._fault_count == 1:
+            return "the fault"
+        words = list[str]()
+        for _, group in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+            run = [str(number) for _, number in group]
+            words += [f"{run[0]} to {run[-1]}"] if len(run) > 2 else run
+        return f"{'fault' if len(numbers) == 1 else 'faults'} {join_words(words)}"
+
+    def _draw_words(self, columns: int) -> list[Line]:
+        lines = list[Line]()
+        for table in self._list_tables():
+            lines += [*_draw_table(table, columns), EMPTY_LINE]
         for label, text in self._list_facts():
-            for n, part in enumerate(wrap(text, CARD_COLUMNS - 30)):
-                lines.append(line(*pad(line(("" if n else label, "dim")), 9), part))
-        course = build_story(self._view).course
-        if with_chart and course.intervals:
-            axis = fit_time_axis(course.intervals, course.intervals[-1].t, CARD_COLUMNS - AXIS_WIDTH, math.inf)
-            what = "regions that served the console's own reads" if course.is_by_reads else "operations a second"
-            if self._view.cluster.workload.by_stores and not course.is_by_reads:
-                what = "requests a second, by the servers' counters"
-            lines += [EMPTY_LINE, line((what, "dim")), *draw_chart(course, self._view.marks, axis, CHART_ROWS)]
-            if (check := self._view.cluster.consistency) is not None:
-                lines.append(draw_check_line(check, axis))
+            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH)):
+                lines.append(line(*pad(line(("" if n else label, "dim")), LABEL_WIDTH), part))
+        return lines
+
+    def _draw_chart(self, columns: int, rows: int) -> list[Line]:
+        """Return the chart under its heading. Several faults are marked by their numbers."""
+        view = self._view
+        course = build_story(view).course
+        if not course.intervals:
+            return []
+        axis = fit_time_axis(course.intervals, course.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
+        what = "regions that served the console's own reads" if course.is_by_reads else "operations a second"
+        if view.cluster.workload.by_stores and not course.is_by_reads:
+            what = "requests a second, by the servers' counters"
+        numbered = [(timer.zero, str(number)) for number, timer in self._faults.items()]
+        marks = numbered if self._fault_count > 1 else view.marks
+        lines = [EMPTY_LINE, line((what, "dim")), *draw_chart(course, marks, axis, rows)]
+        if (check := view.cluster.consistency) is not None:
+            lines += [draw_check_line(check, axis), line(" " * AXIS_WIDTH, *draw_check_legend(check))]
         return lines
 
 
-def _draw_table(rows: Sequence[tuple[str, ...]]) -> list[Line]:
-    widths = [max(count_cells(text) for text in column) + 3 for column in zip(_TITLES, *rows, strict=True)]
-    styled = [(_TITLES, "dim"), *((row, "t") for row in rows)]
-    return [
-        tuple(span for text, width in zip(row, widths, strict=True) for span in pad(line((text, style)), width))
-        for row, style in styled
-    ]
+def _describe_detection(outcome: FaultOutcome) -> str:
+    if outcome.is_unnamed:
+        return NOT_NAMED
+    if outcome.detected_s is not None:
+        return format_seconds(outcome.detected_s)
+    if outcome.began_before_session:
+        return "—"
+    return "not yet" if outcome.is_in_force else "not seen"
+
+
+def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
+    if outcome.pd_noticed_s is not None:
+        return format_seconds(outcome.pd_noticed_s)
+    if outcome.began_before_session:
+        return "—"
+    if not timer.pd_sees:
+        return "PD cannot see it"
+    return "not yet" if outcome.is_in_force else "reverted before PD noticed"
+
+
+def _describe_clients(outcome: FaultOutcome) -> str:
+    return outcome.clients.removeprefix("clients ")
+
+
+def _describe_reads(check: CheckState) -> str:
+    if check.was_stale:
+        return "with stale reads from followers, which were asked for: a sound TiKV fails that check too"
+    return "with reads from leaders"
+
+
+def _overlaps(check: CheckState, timer: Timer) -> bool:
+    """Return whether a check's clients were at work at some time of a fault."""
+    if check.recorded is None:
+        return False
+    began, ended = check.recorded
+    return timer.zero < ended and (timer.reverted is None or began < timer.reverted)
+
+
+def _covers(check: CheckState, timer: Timer) -> bool:
+    """Return whether a check's clients were at work from the injection to the revert, or until now."""
+    if check.recorded is None or not _overlaps(check, timer):
+        return False
+    began, ended = check.recorded
+    return began <= timer.zero and (check.is_running or (timer.reverted is not None and timer.reverted <= ended))
+
+
+def _draw_table(table: Table, columns: int) -> list[Line]:
+    """Draw a table. Where it is too wide, the widest columns are narrowed, and their cells take several lines."""
+    widths = [max(map(count_cells, column)) for column in zip(table.titles, *table.rows, strict=True)]
+    while sum(widths) + COLUMN_GAP * (len(widths) - 1) > columns and max(widths) > 1:
+        widths[widths.index(max(widths))] -= 1
+    lines = list[Line]()
+    for row in (table.titles, *table.rows):
+        style = "dim" if row is table.titles else "strong"
+        cells = ([text] if count_cells(text) <= n else wrap(text, n) for text, n in zip(row, widths, strict=True))
+        for parts in zip_longest(*cells, fillvalue=""):
+            padded = (text + " " * (n - count_cells(text)) for text, n in zip(parts, widths, strict=True))
+            lines.append(line(((" " * COLUMN_GAP).join(padded), style)))
+    return lines
 
 
 def _choose_aliases(cluster: Cluster) -> dict[str, str]:

@@ -23,6 +23,7 @@ class Where(StrEnum):
     DETAILS = "Details"
     REGIONS = "Regions"
     CHECK = "Consistency"
+    CARD = "The card at the end of a demo"
     EVENTS = "Timeline screen"
     INCIDENTS = "Incidents"
     EXPERIMENTS = "Experiments"
@@ -198,6 +199,7 @@ KEY_TABLE: tuple[Key, ...] = (
         _W.CHECK, show=95, fault=True),
     Key("scale(-1)", "right_square_bracket,plus", "closer", "less time in a cell", _W.CHECK, show=80),
     Key("scale(1)", "left_square_bracket,minus", "wider", "more time in a cell", _W.CHECK, show=81),
+    Key("card", "S", "save card", "save the card as SVG and Markdown", _W.CARD, show=96),
     Key("hold", "space", "pause", "pause the timeline, or follow it again", _W.EVENTS, show=95),
     Key("mark", "v", "mark", "mark the last event; ↑ and ↓ mark more, the mouse any part", _W.EVENTS, show=59),
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.EVENTS, show=58),

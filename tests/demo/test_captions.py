@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from console.demo.captions import build_summary, describe_detection, describe_explanations
+import pytest
+
+from console.demo.captions import describe_detection, describe_explanations, summarize_demo
+from console.model.consistency import CheckState, Judgement, Verdict
 from console.model.fault_outcome import FaultOutcome
 from console.model.view import Timer
 
@@ -17,27 +20,34 @@ def build_timer(reverted: float | None = None, **lanes: float | None) -> Timer:
 
 def test_the_moment_says_whether_pd_has_noticed() -> None:
     assert describe_detection(build_timer(pd=None)) == (
-        "DETECTED after 0.1 s by the engine. PD has not noticed yet.",
-        "0.1",
+        "The console saw the fault after 0.1 s, and PD, the cluster's own control plane, has not noticed yet."
     )
-    assert describe_detection(build_timer()).text.endswith("PD has not noticed yet."), "a sign in its data is no notice"
-    assert describe_detection(replace(build_timer(), pd_noticed=29.0), "Look.").text == (
-        "DETECTED after 0.1 s by the engine. PD noticed it after 19.0 s. Look."
-    )
+    assert describe_detection(build_timer()).endswith("has not noticed yet."), "a sign in its data is no notice"
+    assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("noticed it after 19.0 s.")
 
 
 def test_the_moment_says_that_pd_cannot_notice_a_kind() -> None:
-    caption = describe_detection(replace(build_timer(pd=None), pd_sees=False))
-    assert caption.text == "DETECTED after 0.1 s by the engine. PD does not see this kind."
+    assert describe_detection(replace(build_timer(pd=None), pd_sees=False)).endswith("cannot see it.")
 
 
-def test_the_last_caption_says_what_clients_suffered() -> None:
+@pytest.mark.parametrize(
+    ("check", "words"),
+    [
+        (None, "the data was not checked"),
+        (CheckState("c"), "the check has no verdict"),
+        (CheckState("c", judgement=Judgement(Verdict.VALID)), "the check found no lost or wrong data"),
+        (CheckState("c", judgement=Judgement(Verdict.VIOLATED)), "the check found a violation"),
+        (
+            CheckState("c", judgement=Judgement(Verdict.VIOLATED), was_stale=True),
+            "the check caught the stale reads that it had asked for",
+        ),
+    ],
+)
+def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState | None, words: str) -> None:
     outcome = FaultOutcome("kill tikv1", 0.1, 19.0, "clients stalled 12 s", True, False, False)
-    assert build_summary(outcome, "kind ✓", "").text == (
-        "kill tikv1: seen in 0.1 s, PD noticed after 19.0 s, clients stalled 12 s. Diagnosis: kind ✓."
-    )
+    assert summarize_demo(outcome, check) == f"The fault was seen in 0.1 s, clients stalled 12 s, and {words}."
 
 
 def test_an_explanation_that_changed_is_told() -> None:
     assert describe_explanations(["kill"]) == ""
-    assert describe_explanations(["kill", "partition"]).startswith("The first explanation was kill.")
+    assert describe_explanations(["kill", "partition"]).startswith("The console first suspected kill,")

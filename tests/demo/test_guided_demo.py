@@ -63,6 +63,16 @@ class DemoSession:
         return self
 
     @property
+    def consistency(self) -> Any:
+        return SimpleNamespace(state=None, is_running=False, start=AsyncMock(return_value="it has not consented"))
+
+    def tell(self, event: object) -> None:
+        pass
+
+    def report_act(self, text: str) -> None:
+        pass
+
+    @property
     def components(self) -> Any:
         clock = SimpleNamespace(to_real_seconds=lambda s: s, sleep=self._sleep)
         return SimpleNamespace(clock=clock, actor=None)
@@ -201,7 +211,7 @@ async def test_what_is_not_back_is_its_exit_code() -> None:
     stage = DemoSession(outcome=Outcome.PARTIAL)
     code, lines, _ = await play_demo(stage)
     assert code == 4
-    assert (7, "kill on tikv1: PARTIAL in 2.0 s") in lines
+    assert (8, "kill on tikv1: PARTIAL in 2.0 s") in lines
 
 
 def stop_at(stage: DemoSession, last: int) -> Callable[[int], Any]:
@@ -268,9 +278,9 @@ async def test_what_did_not_come_is_said_and_the_story_goes_on() -> None:
 
 
 async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -> None:
-    """Going back from detection to the regions reverts nothing; going back to the fault reverts everything."""
+    """Going back from the regions to detection reverts nothing; going back to the fault reverts everything."""
     stage = DemoSession()
-    turns = {5: "regions", 6: "inject"}  # the presenter is waited for at health, load, inject, regions, detect, ...
+    turns = {5: "detect", 6: "inject"}  # the presenter is waited for at health, load, inject, detect, regions, ...
 
     def go_back(number: int) -> None:
         if number in turns:
@@ -279,7 +289,7 @@ async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -
     stage.on_wait = go_back
     code, lines, _ = await play_demo(stage, auto=False)
     assert code == 0
-    assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8]
+    assert [number for number, line in lines if line == ""] == [1, 2, 3, 4, 5, 4, 3, 4, 5, 6, 7, 8, 9]
     assert stage.reasons == ["the presenter goes back", "the demo reverts it", "the demo has ended"]
     assert len(stage.injected) == 2
 
@@ -293,8 +303,7 @@ async def test_a_refusal_that_is_the_point_goes_on() -> None:
     assert code == 0
     assert demo.deviations == []
     assert (5, "refused, as expected (QUORUM): that is the majority") in lines
-    assert "Refused: that is the majority" in stage.captions
-    assert "The guard refused kill on store-with-most-leaders (QUORUM)." in stage.captions[-2]
+    assert "The guard refuses: that is the majority." in stage.captions
 
 
 async def test_nothing_is_said_to_have_happened_before_it_has() -> None:
@@ -334,7 +343,7 @@ async def test_an_audience_guesses_before_it_is_said_what_it_was() -> None:
         ANSWER_FORM,
         "kill tikv1: recorded",
     ]
-    assert (6, "It was game-master on tikv1. The audience said kill tikv1: wrong.") in lines
+    assert (6, "It was game-master on tikv1, so the audience's guess, kill tikv1, was wrong.") in lines
 
 
 async def test_a_target_of_ones_own_is_not_told_as_the_script_has_it() -> None:

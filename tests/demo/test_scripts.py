@@ -46,10 +46,15 @@ def test_every_script_is_played() -> None:
 
 
 @pytest.mark.thorough
-def test_the_detection_is_a_moment_of_its_own() -> None:
-    captions = {v.chapter.caption for v in play_demo(load_scripts()["store-pause"], seed=2).frames if v.chapter}
-    assert any(c.startswith("DETECTED after ") and c.endswith("PD has not noticed yet.") for c in captions)
-    assert any("PD noticed after" in c and "kind ✓ component ✓" in c for c in captions)
+def test_the_demo_shows_the_race_with_pd_and_ends_on_the_card() -> None:
+    frames = [view for view in play_demo(load_scripts()["store-kill"], seed=2).frames if view.chapter]
+    captions = {view.chapter.caption for view in frames}
+    assert any(c.startswith("The console saw the fault") and c.endswith("has not noticed yet.") for c in captions)
+    assert any("noticed it after" in c for c in captions)
+    assert all(c.endswith((".", "?")) and ". " not in c for c in captions), "one sentence each"
+    assert all(view.cluster.consistency.is_running for view in frames if view.active)
+    assert frames[-1].sight == "card"
+    assert frames[-1].chapter.caption.endswith("the check found no lost or wrong data.")
 
 
 @pytest.mark.thorough

@@ -8,7 +8,7 @@ from console.diagnose.client_words import describe_account
 from console.model.client_account import build_account, measure_read_stall
 from console.model.client_course import trace_clients
 from console.model.cluster import Cluster, Interval, Workload
-from console.model.reads import ReadRound
+from console.model.reads import OwnReads, ReadRound
 
 CALM = [100] * 20
 
@@ -29,7 +29,7 @@ def build_cluster(percents):
         ([0] * 9 + [40, 35, 60, 0, 0, 0, 0, 0, 300], "clients stalled 17 s, longest gap 9 s"),
         ([0, 0, 0] + [10] * 60 + [100], "clients stalled 3 s"),
         ([0, 0] + [40] * 60 + [0, 0, 0, 100], "clients stalled 3 s"),
-        ([0, 20, 100, 100, 100], "clients slowed"),
+        ([0, 20, 100, 100, 100], "clients slowed by 60 %"),
     ],
 )
 def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
@@ -53,3 +53,13 @@ def test_own_reads_that_are_served_for_a_moment_have_one_outage(served_rounds, l
     waits = [1, 2, 3, 4, 5, *[0] * served_rounds, 1, 2, 3, 4, 0]
     stall = measure_read_stall([ReadRound(1.0, 3, waited_s=wait, t=t) for t, wait in enumerate(waits, 1)])
     assert (stall.longest_s, stall.longest_gap_s, stall.present_s) == (longest_s, 5, 0)
+
+
+def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended():
+    rates = [60] * 10 + [0] * 20
+    intervals = tuple(
+        Interval(5.0 * n, 5.0, 5 * ops, ops, None, 0, None, scraped_at=5.0 * n) for n, ops in enumerate(rates, 1)
+    )
+    rounds = tuple(ReadRound(1.0, 3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151))
+    cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))
+    assert build_account(cluster, 85.0, 150.0).summarize() == "own reads did not stall"

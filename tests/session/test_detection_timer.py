@@ -286,7 +286,7 @@ def test_the_timeline_and_the_timer_mean_the_same_by_pd_noticed() -> None:
         IncidentChanged(29.0, IncidentChange.UPDATED, replace_findings(build_incident(10.1), late, called).incident)
     )
     assert [(e.t, e.text) for e in timeline.events] == [
-        (15, "in PD's data: no heartbeat"),
+        (15, "no heartbeat"),
         (29, "PD noticed: Disconnected"),
     ]
 

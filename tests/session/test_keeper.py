@@ -156,7 +156,7 @@ async def test_a_lease_that_cannot_be_given_back_runs_out_by_itself(
     second = create_keeper(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
     try:
         assert (await second.claim_lease()).startswith(f"{OWN_CONSOLE} holds this lab")
-        monkeypatch.setattr(leases, "time", SimpleNamespace(monotonic=lambda: 1e12))  # long after its end
+        monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
         assert await second.claim_lease() == ""
         assert await find_owner(reopened) == OTHER_CONSOLE
     finally:

@@ -61,7 +61,7 @@ def test_every_rollback_says_how_well_it_was_seen() -> None:
         build_revert("pause"),
         [build_judged_incident("kill", "tikv2"), build_judged_incident("pause")],
     )
-    assert line == "detected after 1.5 s, diagnosed as pause of tikv1, 90 % sure: kind ✓ component ✓ onset 0.2 s off"
+    assert line == "seen after 1.5 s, rightly named pause of tikv1"
     assert tone == "good"
     assert score_injection(build_injection(), build_revert("pause"), [build_judged_incident("loss")])[1] == "warn"
 
@@ -85,14 +85,14 @@ def test_what_is_done_through_one_member_is_seen_of_pd() -> None:
     answer = build_judged_incident("scheduling-stopped", "pd")
     found = replace(answer, diagnosis=replace(answer.diagnosis, component="pd"))
     over = replace(build_revert("scheduling-stopped"), component="pd1")
-    assert score_injection(stopped, over, [found])[0].endswith("kind ✓ component ✓ onset 0.2 s off")
+    assert score_injection(stopped, over, [found])[0].endswith("rightly named scheduling-stopped of pd")
     assert score_injection(replace(stopped, kind="kill"), replace(over, kind="kill"), [found])[0].startswith("missed")
 
 
 def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
     assert score_injection(build_injection(), build_revert("pause"), [build_judged_incident("pause", began=3.2)])[
         0
-    ].startswith("detected after 1.5 s")
+    ].startswith("seen after 1.5 s")
     assert score_injection(
         build_injection(), build_revert("pause"), [build_judged_incident("pause", began=3.2, seen=3.9)]
     )[0].startswith("missed")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -113,3 +115,10 @@ def test_a_column_stays_within_what_it_covers(values: list[float], columns: int)
     intervals = build_intervals(values)
     for value in fill_columns(intervals, fit_time_axis(intervals, len(values), columns)):
         assert min(values) * 0.999 <= value <= max(values) * 1.001
+
+
+def test_no_label_of_a_loss_overprints_another() -> None:
+    rows = draw_rows([100] * 60 + ([0] * 3 + [100] * 17) * 4 + [100] * 140)
+    labels = re.findall(r"[a-z][a-z0-9 ]*", "\n".join(rows[:-1]))
+    assert labels
+    assert {label.strip() for label in labels} == {"stalled 3 s"}

@@ -8,8 +8,10 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from console.model.changed_copy import replace
+from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
 from console.model.crash import Crash, LastWords
 from console.model.private_text import hide_private
+from console.model.view import Timer
 from console.session.detection_timer import DetectionTiming
 from console.ui.closing_card import ClosingCard
 from tests.detect.test_exits import ENDED, end_server
@@ -27,11 +29,40 @@ def test_the_card_has_each_fault_with_what_was_measured() -> None:
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
     stalled_s = view.verdicts[view.timers[0].incident].stalled_s
     assert rows[0] == "Chaos Console: 2 faults on a simulated TiKV cluster of 3 stores"
-    assert rows[3].startswith("kill tikv1 0.1 s ")
+    assert rows[3].startswith("1 kill tikv1 22 s 0.1 s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f} s")
-    assert rows[4].startswith("pause pd0 ")
+    assert rows[4].startswith("2 pause pd0 ")
     assert rows[4].endswith("felt nothing")
-    assert rows[-1].endswith("no violation")
+    assert rows[-3].endswith("no violation")
+    assert rows[-2] == "checked throughout faults 1 and 2, with reads from leaders"
+
+
+def read_card(*timers: Timer, checks: tuple[CheckState, ...] = ()) -> list[str]:
+    view = fakes.build_view()
+    cluster = replace(view.cluster, consistency=checks[-1] if checks else None, earlier_checks=checks[:-1])
+    text = ClosingCard(replace(view, cluster=cluster, timers=timers)).format_text()
+    return [" ".join(row.split()) for row in text.splitlines()]
+
+
+def build_fault(zero: float) -> Timer:
+    return Timer("pause tikv1", zero, lanes=(("probe", zero + 1),), reverted=zero + 8, running=False, injection="x")
+
+
+def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None:
+    first = CheckState("a", CheckPhase.ENDED, judgement=Judgement(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
+    second = CheckState("b", CheckPhase.ENDED, judgement=Judgement(Verdict.VIOLATED), recorded=(105.0, 125.0))
+    rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
+    assert "checked throughout fault 1 and during a part of fault 2, with reads from leaders" in rows
+    assert any(row.startswith("checked throughout fault 6, with stale reads from followers") for row in rows)
+    assert "data not checked during faults 3 to 5" in rows
+
+
+def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_fault() -> None:
+    rows = read_card(build_fault(10.0), Timer("latency pd2", 50.0, lanes=(("probe", 50.0),), running=False))
+    assert "1 fault on" in rows[0]
+    assert rows[3].startswith("pause tikv1 8 s 1.0 s reverted before PD noticed")
+    assert rows[5].startswith("incident without an injection")
+    assert rows[6].startswith("latency pd2")
 
 
 def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
@@ -53,7 +84,7 @@ def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
 
 
 def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
-    assert "data     not checked" in ClosingCard(fakes.build_explained()).format_text()
+    assert "data      not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
 async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
@@ -62,7 +93,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
         await d.press("S")
     page, picture = sorted((tmp_path / "cards").iterdir())
     assert f"]({picture.name})" in page.read_text()
-    assert "| kill tikv1 | 0.1 s |" in page.read_text()
+    assert "| 1 kill tikv1 | 22 s | 0.1 s |" in page.read_text()
     assert "░" in "".join(ET.parse(picture).getroot().itertext())
     assert 'url("http' not in picture.read_text()
 

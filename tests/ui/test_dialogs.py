@@ -370,3 +370,14 @@ async def test_enter_is_not_lost_while_the_preview_is_being_checked() -> None:
         form.show_preview(preview)
         await d.wait_until_idle()
         assert d.session.list_calls("inject") == [("kill", "tikv1", {}, None)]
+
+
+async def test_the_form_closes_as_soon_as_the_injection_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with open_app() as d:
+        monkeypatch.setattr(d.app.operator, "inject", lambda request: None)  # it never ends
+        await d.press("f")
+        await d.press("enter")
+        await d.press("enter")
+        assert d.app.current.overlay.injecting
+        await d.show(replace(d.app.view, injections=(fakes.build_injection(),)))
+        assert d.app.current.overlay is None

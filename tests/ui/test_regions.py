@@ -81,8 +81,8 @@ async def test_an_old_list_shows_its_age() -> None:
 async def test_a_chapter_opens_what_it_talks_about() -> None:
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as d:
-        await d.show(replace(view, chapter=Chapter(1, 2, "Regions", "", sight=Sight.REGIONS)))
-        assert d.is_screen(RegionsScreen)
+        await d.show(replace(view, chapter=Chapter(1, 2, "Result", "", sight=Sight.CARD)))
+        assert "not checked" in d.read_text("CardText")
         await d.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", sight=Sight.DIAGNOSIS)))
         assert d.is_screen(Dashboard)
         assert d.app.focused.id == "diagnosis"

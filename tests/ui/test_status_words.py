@@ -17,6 +17,8 @@ from console.ui.status_words import (
     is_source_stale,
     measure_staleness_s,
 )
+from console.ui.styled_text import get_plain_text
+from console.ui.widgets.header import build_header_parts, compose_header
 
 from . import fakes
 from .happenings import build_injection
@@ -93,3 +95,13 @@ def test_absence_is_not_staleness_in_a_sparse_record() -> None:
     view = fakes.build_blind()
     record = replace(view, mode=Mode.REPLAY, cluster=replace(view.cluster, sparse=True))
     assert find_stalest_source(record, ("docker",)) is None
+
+
+@pytest.mark.parametrize("columns", [80, 120, 160])
+def test_nothing_in_the_header_jumps_when_a_fault_comes(columns: int) -> None:
+    views = (fakes.build_view(), fakes.build_explained())
+    parts = (build_header_parts(view, True, False, 0, False, clock="12:34") for view in views)
+    calm, ill = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)
+    assert calm.index("HEALTHY") == ill.index("CLIENTS SLOWED")
+    assert calm[: calm.index("HEALTHY")] == ill[: calm.index("HEALTHY")]
+    assert calm.index("12:34") == ill.index("12:34")

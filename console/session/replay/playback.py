@@ -199,7 +199,7 @@ class ReplaySession(ShownSession):
 
     def _add_observation(self, obs: Observation, changed: bool) -> None:
         changed |= self._pipeline.feed(obs)
-        self._timeline.observe(obs, self._pipeline.cluster)
+        self._timeline.observe(obs, self._pipeline.cluster, self._pipeline.detection.incidents)
         if changed:
             for change in self._incidents.find_changes(obs.t, (j.incident for j in self._pipeline.judged)):
                 self._timeline.take(change)

@@ -57,7 +57,8 @@ class PreviewForm(Overlay):
         self.values[DURATION_PARAM.name] = duration_s or fault.default_duration_s
         self._is_duration_chosen = bool(duration_s)  # else it is the fault's own, which depends on the target
         self.preview: Preview | None = None
-        self.injecting = False  # the injection was requested and has no result yet
+        self.injecting = False  # the injection was requested, and the guard has not decided yet
+        self._earlier_ids: set[str] = set()  # of the injections from before the request
         self.refusal = ""
         self._is_accepted = False  # `enter` was pressed before the preview had come
         self._typed_digits = ""
@@ -94,6 +95,13 @@ class PreviewForm(Overlay):
         self.injecting = False
         self.refusal = reason
         self.refresh_content()
+
+    def watch_view(self) -> None:
+        """Close as soon as the injection is accepted, so that the form does not cover the fault."""
+        if self.injecting and any(injection.id not in self._earlier_ids for injection in self.view.injections):
+            self.close()
+        else:
+            super().watch_view()
 
     # drawing
 
@@ -245,6 +253,7 @@ class PreviewForm(Overlay):
             self.post_message(Notice("the fault is injected as soon as it has been checked; esc cancels", "info"))
         else:
             self.injecting = True
+            self._earlier_ids = {injection.id for injection in self.view.injections}
             self.refresh_content()
             self.post_message(InjectRequested(self.build_request()))
 

@@ -35,8 +35,15 @@ class Pane(Listing):
         """True where the pane has room for only one line."""
         return self.size.height < 3
 
+    @property
+    def is_highlighted(self) -> bool:
+        """Whether a caption talks about this pane. Its title then has the colour of the caption's."""
+        return self.view.sight is not None and self.view.sight == self.id
+
     def build_heading(self) -> Line:
         mark = (f" /{self.filter_text}", "accent") if self.filter_text else ""
+        if self.is_highlighted:
+            return line((f" {self.number} {self.title} ", "chip-act"), mark)
         return line((f"{self.number} {self.title}", "title-focus" if self.has_focus else "title"), mark)
 
     def rebuild(self) -> None:
@@ -59,6 +66,8 @@ class Pane(Listing):
 
     def build_collapsed_name(self) -> Line:
         """Return the number and the title of a collapsed pane."""
+        if self.is_highlighted:
+            return pad(line((f" {self.number} {self.short_title or self.title} ", "chip-act")), NAME_WIDTH)
         name = line(
             ("▸", "accent") if self.has_focus else " ",
             (f"{self.number}", "key"),

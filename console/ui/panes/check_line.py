@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model import consistency
 from console.model.consistency import CheckState, Verdict, format_counts
-from console.ui.styled_text import Line, Span, line, merge_spans
+from console.ui.styled_text import EMPTY_LINE, Line, Span, line, merge_spans
 from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis
 
 # The glyph, the style and the word of each cell that is not plainly done, the worst first.
@@ -39,4 +39,11 @@ def describe_check(check: CheckState) -> list[Line]:
         verdict = line(("the check is starting", "dim"))
     limit = check.trouble or (check.describe_unled() if check.is_running else "")
     stale = "stale reads" if check.stale_reads and check.is_running else ""
-    return [verdict, line((limit, "warn")), line((stale, "warn")), line(("C", "key"), (" lanes", "dim"))]
+    keys = line(("C", "key"), (" lanes", "dim"))
+    return [verdict, line((limit, "warn")), line((stale, "warn")), draw_check_legend(check), keys]
+
+
+def draw_check_legend(check: CheckState) -> Line:
+    """Return the meaning of the cell that a stranger would take for lost data; empty while the line has none."""
+    glyph, style, word = LOOK_BY_CELL[consistency.FAILED_CELL]
+    return line((glyph, style), (f" request {word}", "dim")) if check.not_done else EMPTY_LINE

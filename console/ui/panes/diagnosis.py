@@ -259,7 +259,7 @@ class DiagnosisView(Pane):
         if diagnosis is not None and diagnosis.is_over and not others and not build_story(self.view).causes:
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.verdict:
-            label = line(("revealed", "head"))
+            label = line(("correct?", "head"))
             rows += [EMPTY_LINE, *_wrap_paragraph(run.verdict, columns, "accent", label, LABEL_WIDTH)]
         return [Row(r) for r in rows]
 

@@ -22,6 +22,7 @@ from console.ui.styled_text import (
     measure_width,
     pad,
 )
+from console.ui.widgets.bars import build_disarmed_bar
 from console.ui.widgets.listing import Row, is_match
 
 from .base import Pane
@@ -108,6 +109,8 @@ class Faults(Pane):
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
         rows = [row for each in list_shown_injections(view) for row in self._build_injection(*each, columns)]
+        if view.disarmed:
+            rows = [*map(Row, build_disarmed_bar(view.disarmed, columns)), *rows]
         if not rows:
             nothing = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
             rows = [Row(line((f"○ {nothing}", "dim")))]
@@ -140,7 +143,7 @@ class Faults(Pane):
 
     def build_status(self) -> Line:
         view = self.view
-        if view.read_only or not view.cluster.instances:
+        if view.read_only or view.disarmed or not view.cluster.instances:
             return EMPTY_LINE
         is_checked = bool(view.faults) and all(entry.availability.known for entry in view.faults)
         usable = sum(entry.availability.ok for entry in view.faults)
@@ -151,6 +154,11 @@ class Faults(Pane):
             return EMPTY_LINE
         is_one = len(list_shown_injections(self.view)) == 1
         return line(("x", "key"), (" reverts it" if is_one else " reverts the selected one", "dim"))
+
+    def build_collapsed_lines(self) -> list[Line]:
+        if self.view.disarmed and not self.view.active:
+            return [(*self.build_collapsed_name(), *build_disarmed_bar(self.view.disarmed, self.summary_width)[0])]
+        return super().build_collapsed_lines()
 
     def build_summary(self) -> list[Line]:
         view = self.view

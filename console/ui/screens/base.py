@@ -36,7 +36,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     BINDINGS = build_bindings(Where.SCREEN)
     AUTO_FOCUS = ""
-    HAS_CHART: ClassVar[bool] = False  # whether it always shows the chart, and so the check under that
+    HAS_STATUS: ClassVar[bool] = False  # its body tells of the check and of disarming, so it has no bars for them
     MAIN_LIST: ClassVar[type[Listing] | None] = None
     PLACES: ClassVar[tuple[Where, ...]] = (Where.OVER, Where.SCREEN)
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
@@ -98,7 +98,7 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def compose(self) -> ComposeResult:
         yield Header().data_bind(ConsoleScreen.view, ConsoleScreen.quiet)
-        yield Bars(has_chart=self.HAS_CHART).data_bind(ConsoleScreen.view)
+        yield Bars(has_status=self.HAS_STATUS).data_bind(ConsoleScreen.view)
         yield from self.compose_body()
         yield Footer()
 

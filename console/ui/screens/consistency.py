@@ -9,7 +9,7 @@ from textual.reactive import reactive
 
 from console.model.consistency import CheckPreview, CheckRequest, CheckState, Ending, Operation, format_counts
 from console.model.private_text import hide_private
-from console.model.view import Sight, View
+from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import Notice
@@ -229,11 +229,6 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Let `esc` go back to the dashboard in a demo too."""
         return action != "abort" and super().check_action(action, parameters)
-
-    def watch_view(self, old: View, new: View) -> None:
-        super().watch_view(old, new)
-        if old.sight is Sight.CONSISTENCY and new.sight is not Sight.CONSISTENCY and self.is_current:
-            self.close()
 
     def action_check(self) -> None:
         """Go back while a check runs; after its end, offer the next one."""

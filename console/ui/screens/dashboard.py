@@ -57,7 +57,7 @@ class Panes(ErrorBoundary):
 class Dashboard(PlayableScreen, inherit_bindings=False):
     """The main screen, which shows the whole cluster and starts every action."""
 
-    HAS_CHART = True
+    HAS_STATUS = True
     # Replay and demo come first: without a record or a chapter, their keys have another meaning.
     BINDINGS = [
         *build_bindings(Where.DEMO),
@@ -105,9 +105,9 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
             self.call_after_refresh(self._open_sight)
 
     def _open_sight(self) -> None:
-        """Open the pane or screen that a chapter talks about; under a dialog, once that closes."""
+        """Open the card, or give the focus to the pane that a chapter talks about, once no dialog is open."""
         sight = self.view.sight
-        if sight is not None and sight in (Sight.REGIONS, Sight.CONSISTENCY) and self.is_current:
+        if sight is Sight.CARD and self.is_current:
             self.console.show_screen(sight)
         elif (pane := next((p for p in self.panes if p.id == sight), None)) is not None:
             self.focus_behind_overlay(pane)

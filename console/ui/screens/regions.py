@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual import on
 from textual.app import ComposeResult
 
-from console.model.view import Sight, View
+from console.model.view import View
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.regions import RegionTable, RegionText
 from console.ui.panes.throughput import ThroughputChart
@@ -50,9 +50,6 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if old.sight is Sight.REGIONS and new.sight is not Sight.REGIONS and self.is_current:
-            self.close()
-            return
         self._set_watching(self.is_current)  # the session may be newer than the screen
         self.call_after_refresh(self._show_selected)
 

@@ -11,13 +11,13 @@ from console.model.view import Chapter, Playback, View
 from console.ui.formatting import format_clock_tenths
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Key
+from console.ui.layout import WIDE_SCREEN
 from console.ui.styled_text import (
     EMPTY_LINE,
     Line,
     Span,
     count_cells,
     fit_words,
-    get_plain_text,
     join_ends,
     join_parts,
     line,
@@ -28,7 +28,6 @@ from console.ui.styled_text import (
 
 from .board import Board
 from .chart import MARK_GLYPHS, MARK_STYLES
-from .large_digits import draw_large_digits
 
 NOTICE_GLYPHS = {"good": "●", "warn": "▲", "bad": "✖", "info": "▸"}
 MAX_CAPTION_ROWS = 3
@@ -141,8 +140,6 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
         goes_on = " ends it "
     tail = line(("space", "key"), (goes_on, "dim")) if chapter.waiting else _build_countdown(chapter, now)
     head = line((f" {chapter.number}/{chapter.total} {chapter.title} ", "chip-act"), " ")
-    if chapter.figure:
-        return _build_large_caption(chapter, head, tail, columns)
     beside = wrap(chapter.caption, columns - measure_width(head) - measure_width(tail) - 4)
     if len(beside) <= 2:
         out = [join_ends(line(*head, (beside[0], "strong")), tail, columns)]
@@ -158,23 +155,8 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
 
 def _build_countdown(chapter: Chapter, now: float) -> Line:
     if chapter.until is None:
-        return line(("running ", "dim"))
+        return EMPTY_LINE
     return line(("space", "key"), (f" skips, {max(0.0, chapter.until - now):.0f} s left ", "dim"))
-
-
-def _build_large_caption(chapter: Chapter, head: Line, tail: Line, columns: int) -> list[Line]:
-    """Return the seconds in large digits, readable from the back row, with the caption beside them."""
-    big = draw_large_digits(chapter.figure, "strong")
-    left = measure_width(big[0]) + 5
-    caption_lines = wrap(chapter.caption, columns - left - 1)
-    rows = [*caption_lines[:MAX_CAPTION_ROWS], *[""] * (MAX_CAPTION_ROWS - len(caption_lines))]
-    if len(caption_lines) > MAX_CAPTION_ROWS:
-        rows[-1] = get_plain_text(fit_words(" ".join(caption_lines[MAX_CAPTION_ROWS - 1 :]), columns - left - 2))
-    beside = [
-        line(" ", *figure, (f" {'s' if n == 2 else ' '}  ", "strong"), (row, "strong"))
-        for n, (figure, row) in enumerate(zip(big, rows, strict=True))
-    ]
-    return [join_ends(head, tail, columns), *beside]
 
 
 def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
@@ -207,18 +189,19 @@ def _build_playback_status(playback: Playback) -> Line:
     return line((f" {passed[-1]:<10}"[:11], MARK_STYLES.get(passed[-1], "info"))) if passed else line(" " * 11)
 
 
-def build_bars(view: View, columns: int, *, has_chart: bool = False) -> list[Line]:
-    """Return all bars of a view, top first. On a screen with a chart, the check stands under that."""
+def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Line]:
+    """Return all bars of a view, top first. With `has_status`, the body of the screen tells of check and disarming."""
     out: list[Line] = []
-    if view.disarmed:
+    if view.disarmed and not has_status:
         out += build_disarmed_bar(view.disarmed, columns)
     if view.unsent_alert:
         out += build_unsent_bar(view.unsent_alert, columns)
-    if view.cluster.consistency is not None and not has_chart:
+    if view.cluster.consistency is not None and not has_status:
         out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
         caption = build_chapter_bar(view.chapter, columns, view.now)
-        out += [*caption, *[EMPTY_LINE] * (1 + MAX_CAPTION_ROWS - len(caption))]  # so that the panes keep their places
+        rows = 2 if columns >= WIDE_SCREEN[0] else 3  # enough for a sentence, so that the panes keep their places
+        out += [*caption, *[EMPTY_LINE] * (rows - len(caption))]
     if view.playback is not None:
         out += build_playback_bar(view.playback, columns)
     return out
@@ -229,9 +212,9 @@ class Bars(Board):
 
     view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
 
-    def __init__(self, *, has_chart: bool = False) -> None:
+    def __init__(self, *, has_status: bool = False) -> None:
         super().__init__()
-        self._has_chart = has_chart
+        self._has_status = has_status
 
     def on_mount(self) -> None:
         self._rows_wanted = 0
@@ -243,7 +226,7 @@ class Bars(Board):
     def rebuild(self) -> None:
         if not self.is_mounted:
             return
-        rows = build_bars(self.view, self.app.size.width, has_chart=self._has_chart)
+        rows = build_bars(self.view, self.app.size.width, has_status=self._has_status)
         if len(rows) != self._rows_wanted:
             self._rows_wanted = len(rows)
             self.styles.height = len(rows)

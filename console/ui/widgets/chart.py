@@ -18,6 +18,7 @@ MARK_STYLES = {"fault": "act", "detected": "warn", "reverted": "info", "recovere
 MARK_GLYPHS = {"fault": "◆", "detected": "▲", "reverted": "●", "recovered": "●"}
 LOSS_CELL: Span = ("░", "area-zero")
 CATCH_UP_CELL: Span = ("↑", "area-peak")
+LABEL_STYLE = "chip-bad"
 _BLANK: Span = (" ", "t")
 MIN_WORD_ROWS = 6  # in a lower chart the marks stand on the axis, without their words
 AXIS_WIDTH = 6  # cells of the scale at the left, including its line
@@ -26,7 +27,7 @@ SPARKLINE_STEP_S = 2
 POINT_LIFETIME_S = 12.0  # a point is drawn until the next one, but at most for so long
 IntervalMeasure = Callable[[Interval], float | None]
 Points = Sequence[tuple[float, float]]  # time and value, oldest first
-Marks = Sequence[tuple[float, str]]  # time and a key of `MARK_GLYPHS`
+Marks = Sequence[tuple[float, str]]  # time, and a key of `MARK_GLYPHS` or the number of a fault
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +148,7 @@ def draw_chart(course: ClientCourse, marks: Marks, axis: TimeAxis, rows: int) ->
             canvas[0][column] = CATCH_UP_CELL
     for loss in course.losses:
         _fill_loss(canvas, _find_columns(loss, axis))
-    for loss in course.losses:
+    for loss in reversed(course.losses):  # where room is short, the latest loss has its label
         _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is course.present_loss)
     lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
     unit = "%" if course.is_by_reads else ""
@@ -212,7 +213,7 @@ def _fill_loss(canvas: list[list[Span]], columns: range) -> None:
 
 
 def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_present: bool) -> None:
-    """Write the length of a loss on it, or beside it where it is too narrow."""
+    """Write the length of a loss on it, or beside it where it is too narrow, but never over a label or another loss."""
     if not columns:
         return
     stall = loss.stall
@@ -223,15 +224,18 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     if len(seconds) <= len(columns) < len(text):
         text = seconds.center(min(len(columns), len(seconds) + 2))
     depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
-    row = canvas[max(0, depth - 1) // 2]
-    if len(text) <= len(columns):
-        left = columns.start + (len(columns) - len(text)) // 2
-    elif columns.start >= len(text):
-        left = columns.start - len(text)
-    else:
-        left = columns.stop
-    if left + len(text) <= len(row):
-        row[left : left + len(text)] = [(character, "chip-bad") for character in text]
+    middle = max(0, depth - 1) // 2
+    is_inside = len(text) <= len(columns)
+    centred = columns.start + (len(columns) - len(text)) // 2
+    for left in (centred,) if is_inside else (columns.start - len(text), columns.stop):
+        if left < 0 or left + len(text) > len(canvas[0]):
+            continue
+        if not is_inside and LOSS_CELL in canvas[0][left : left + len(text)]:
+            continue
+        for row in sorted(range(len(canvas)), key=lambda y: abs(y - middle)):
+            if all(style != LABEL_STYLE for _, style in canvas[row][max(0, left - 1) : left + len(text) + 1]):
+                canvas[row][left : left + len(text)] = [(character, LABEL_STYLE) for character in text]
+                return
 
 
 def _place_marks(marks: Marks, axis: TimeAxis) -> list[tuple[int, str]]:
@@ -251,7 +255,7 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]
     for column, label in stems:
         row[column] = _draw_mark(label)
     for column, label in stems:
-        for left in (column + 2, column - 1 - len(label)):
+        for left in (column + 1,) if label.isdecimal() else (column + 2, column - 1 - len(label)):
             beside = [n for n in range(left - 1, left + len(label) + 1) if 0 <= n < width and n != column]
             if left >= 0 and left + len(label) <= width and all(row[n] == _BLANK for n in beside):
                 row[left : left + len(label)] = [(character, row[column][1]) for character in label]
@@ -260,6 +264,8 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]
 
 
 def _draw_mark(label: str) -> Span:
+    if label.isdecimal():
+        label = "fault"
     return (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
 
 

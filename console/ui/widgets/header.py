@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from textual import events
@@ -29,7 +30,11 @@ _MODE_STYLE = {Mode.LIVE: "chip-info", Mode.SIMULATED: "badge", Mode.REPLAY: "ch
 _MODE_BRIEF = {Mode.SIMULATED: "SIM"}
 # The minimum columns, and the text.
 _KILL_LABELS = ((140, " KILL SWITCH: ctrl+r reverts all "), (60, " ctrl+r revert all "), (10, " ctrl+r "), (0, " ^R "))
-MIN_WIDE_COLUMNS = 60  # columns; in a narrower header the gaps are smaller
+MIN_WIDE_COLUMNS = 100  # columns; in a narrower header the gaps are smaller
+MIN_STEADY_COLUMNS = 80  # a narrower header cannot keep room for what it does not show
+STATE_ROOM = len(" CLIENTS STALLED FOR 10 s ")
+WORD_ROOM = len(" FAULT LIVE ")
+LOAD_ROOM = len("8.8k ops/s")
 MAX_PROJECT_WIDTH = 18
 MAX_REASON_WIDTH = 30  # cells for a reason; the timeline has the whole sentence
 
@@ -39,6 +44,8 @@ class PartForm(NamedTuple):
 
     weight: int
     text: Line
+    room: int | None = None  # the cells kept for a text that changes, so that its neighbours stay; None: its width
+    is_right: bool = False  # it stands beside the kill switch
 
 
 Part = tuple[PartForm, ...]  # the forms of one part, the longest first; after the last one the part is left out
@@ -53,21 +60,22 @@ def build_header_parts(
         clock: Shown in place of the time of the view.
     """
     word, style = choose_console_word(view, failed)
+    injected = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
     out: list[Part] = [
         (PartForm(20, line(("Chaos Console", "title"))),),
-        (PartForm(90, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
+        (PartForm(92, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
         _build_mode(view) if connected else (PartForm(99, line((" OFFLINE ", "badge-quiet"))),),
-        _build_state(view) if connected and not view.starting else (),
-        _build_chips((word, 100), style=style) if word else (),
-        (PartForm(96, line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad"))),),
         _build_chips(("READ-ONLY", 79), ("RO", 97), style="badge") if read_only or view.read_only else (),
-        (PartForm(95, line((f"no data {format_age(quiet)}", "warn"))),) if quiet else (),
         _build_detection(view) if connected else (),
-        (PartForm(60, _build_load(view)),),
-        (PartForm(40, line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))),) if connected else (),
-        (PartForm(91, line((clock or format_clock(view.now), "dim"))),) if connected else (),
+        (PartForm(98, _build_state(view) if connected and not view.starting else (), STATE_ROOM),),
+        (PartForm(96, line((clip(clean_text(view.journal), MAX_REASON_WIDTH), "bad")), room=0),),
+        (PartForm(95, line((f"no data {format_age(quiet)}" if quiet else "", "warn")), room=0),),
+        (PartForm(100, line((f" {word} " if word else "", style)), WORD_ROOM, is_right=True),),
+        (PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),),
+        (PartForm(10, injected, is_right=True),) if connected else (),
+        (PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),) if connected else (),
     ]
-    return [part for part in out if part and part[0].text]
+    return [part for part in out if part and (part[0].text or part[0].room)]
 
 
 def _build_chips(*words: tuple[str, int], style: str) -> Part:
@@ -83,7 +91,7 @@ def _build_mode(view: View) -> Part:
     return _build_chips((words, 78), (brief, 99), style=_MODE_STYLE[view.mode])
 
 
-def _build_state(view: View) -> Part:
+def _build_state(view: View) -> Line:
     """Return the state of the cluster. While somebody is to find the fault, only what clients and data suffer."""
     state = build_story(view).state
     if view.is_opinion_hidden and state.harm < Harm.SLOWED:
@@ -93,7 +101,7 @@ def _build_state(view: View) -> Part:
     if words.endswith((" S", " MIN", " H")):
         head, _, unit = words.rpartition(" ")
         words = f"{head} {unit.lower()}"
-    return _build_chips((words, 98), style=style)
+    return line((f" {words} ", style))
 
 
 def _build_detection(view: View) -> Part:
@@ -127,14 +135,40 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     chip = next(words for least, words in _KILL_LABELS if columns >= least)
     room = columns - count_cells(chip) - 1
     gap = 2 if columns >= MIN_WIDE_COLUMNS else 1
-    kept = list(all_parts)
-    while len(kept) > 1 and sum(measure_width(forms[0].text) + gap for forms in kept) > room:
-        lightest = min(range(len(kept)), key=lambda n: kept[n][0].weight)
+    parts = all_parts
+    if columns >= MIN_STEADY_COLUMNS:  # what is shown then depends on the width, and not on the state
+        parts = _drop_lightest(parts, room, lambda form: _measure_kept_room(form, gap))
+    parts = _drop_lightest(parts, room, lambda form: measure_width(form.text) + gap if form.text else 0)
+    left = _join_forms([forms[0] for forms in parts if not forms[0].is_right], gap)
+    at_right = [forms[0] for forms in parts if forms[0].is_right]
+    right = _join_forms([_align_right(form) for form in at_right], gap)
+    if measure_width(left) + measure_width(right) > room:
+        right = _join_forms(at_right, gap)
+    margin = (" ", "t")  # in place of the first gap
+    return (*pad((margin, *left[1:]), room - measure_width(right)), *right, (" ", "t"), (chip, kill))
+
+
+def _measure_kept_room(form: PartForm, gap: int) -> int:
+    width = measure_width(form.text) if form.room is None else form.room
+    return width + gap if width else 0
+
+
+def _drop_lightest(parts: list[Part], room: int, measure: Callable[[PartForm], int]) -> list[Part]:
+    """Return the parts that fit, each from the first of its forms that is left."""
+    kept = list(parts)
+    while len(kept) > 1 and sum(measure(forms[0]) for forms in kept) > room:
+        lightest = min((n for n, forms in enumerate(kept) if measure(forms[0])), key=lambda n: kept[n][0].weight)
         kept[lightest : lightest + 1] = [kept[lightest][1:]] if kept[lightest][1:] else []
-    row: Line = ()
-    for forms in kept:
-        row = line(*row, " " * gap if row else " ", *forms[0].text)
-    return (*pad(row, room + 1), (chip, kill))
+    return kept
+
+
+def _align_right(form: PartForm) -> PartForm:
+    return form._replace(text=line(" " * ((form.room or 0) - measure_width(form.text)), *form.text))
+
+
+def _join_forms(forms: list[PartForm], gap: int) -> Line:
+    """Return the texts of some forms, each after a gap."""
+    return tuple(span for form in forms if form.text for span in ((" " * gap, "t"), *form.text))
 
 
 class Header(Board):

@@ -1,0 +1,60 @@
+"""The closing card on the whole screen: the last picture of a demo, which stays when the demo has ended."""
+
+from __future__ import annotations
+
+from textual.app import ComposeResult
+from textual.reactive import reactive
+
+from console.model.view import Sight, View
+from console.ui.closing_card import ClosingCard
+from console.ui.host import BLANK_VIEW
+from console.ui.keys import Where, build_bindings
+from console.ui.screen_copies import save_card
+from console.ui.styled_text import Line, line
+from console.ui.themes import find_style_sheets
+from console.ui.widgets.listing import Listing, Row
+
+from .base import ConsoleScreen
+from .kinds import PlayableScreen
+
+
+class CardText(Listing):
+    """The card in a frame; its chart takes the rows that are left."""
+
+    view: reactive[View] = reactive(BLANK_VIEW, repaint=False, init=False)
+
+    def watch_view(self) -> None:
+        self.rebuild()
+
+    def build_heading(self) -> Line:
+        return line((ClosingCard(self.view).title, "title-focus"))
+
+    def build_rows(self, columns: int) -> list[Row]:
+        return [Row(row) for row in ClosingCard(self.view).draw_body(columns, self.body_height)]
+
+
+class CardScreen(PlayableScreen, inherit_bindings=False):
+    """The screen with the card."""
+
+    CSS_PATH = find_style_sheets("card")
+    HAS_STATUS = True
+    MAIN_LIST = CardText
+    BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.CARD), *build_bindings(Where.SCREEN)]
+
+    def compose_body(self) -> ComposeResult:
+        yield CardText().data_bind(ConsoleScreen.view)
+
+    def list_places(self) -> tuple[Where, ...]:
+        return (Where.CARD, Where.OVER, *self.list_playing_places(), Where.SCREEN)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Let `esc` go back to the dashboard in a demo too."""
+        return action != "abort" and super().check_action(action, parameters)
+
+    def watch_view(self, old: View, new: View) -> None:
+        super().watch_view(old, new)
+        if new.sight not in (Sight.CARD, None):  # the presenter has gone back
+            self.close()
+
+    def action_card(self) -> None:
+        self.console.show_notice(*save_card(self.console.view, self.console.screenshot_dir))

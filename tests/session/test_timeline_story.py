@@ -1,0 +1,17 @@
+"""Test that the timeline tells a fault in one short line for each event, as it happens."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.ui.playing import play
+
+
+@pytest.mark.thorough
+def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> None:
+    view = play(4, "kill tikv1", 26)[-1]
+    told = [event.text for event in view.timeline if event.t > view.timer.zero]
+    assert view.active
+    assert told[:2] == ["tikv1 exited with code 137", "clients stall"]
+    assert sorted(text.split()[0] for text in told[2:]) == ["PD", "clients", "tikv1's"], told
+    assert max(map(len, told)) <= 46, "the room beside pane 3 at 120 columns"
