@@ -118,7 +118,7 @@ def test_a_column_stays_within_what_it_covers(values: list[float], columns: int)
 
 
 def test_no_label_of_a_loss_overprints_another() -> None:
-    rows = draw_rows([100] * 60 + ([0] * 3 + [100] * 17) * 4 + [100] * 140)
+    rows = draw_rows([100] * 60 + ([0] * 2 + [100] * 7) * 6 + [100] * 6)
     labels = re.findall(r"[a-z][a-z0-9 ]*", "\n".join(rows[:-1]))
     assert labels
-    assert {label.strip() for label in labels} == {"stalled 3 s"}
+    assert {label.strip() for label in labels} == {"stalled 2 s"}

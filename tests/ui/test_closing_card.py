@@ -84,7 +84,7 @@ def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
 
 
 def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
-    assert "data      not checked" in ClosingCard(fakes.build_explained()).format_text()
+    assert "data     not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
 async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:

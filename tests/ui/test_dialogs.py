@@ -289,8 +289,8 @@ async def test_details_by_command_and_filter_by_command() -> None:
 
 async def test_arming_needs_a_reason() -> None:
     async with open_app(view=fakes.build_disarmed()) as d:
-        assert "DISARMED" in d.read_text("Bars")
-        assert "kill switch at 14:02:11" in d.read_text("Bars")
+        assert "DISARMED" in d.read_text("#faults")
+        assert "kill switch at 14:02:11" in d.read_text("#faults")
         await d.press("A", "enter")
         assert not d.session.list_calls("arm")
         assert "a reason is needed" in d.notice

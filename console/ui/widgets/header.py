@@ -145,7 +145,8 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     if measure_width(left) + measure_width(right) > room:
         right = _join_forms(at_right, gap)
     margin = (" ", "t")  # in place of the first gap
-    return (*pad((margin, *left[1:]), room - measure_width(right)), *right, (" ", "t"), (chip, kill))
+    row = (*pad((margin, *left[1:]), room - measure_width(right)), *right)
+    return (*pad(row, room + 1), (chip, kill))
 
 
 def _measure_kept_room(form: PartForm, gap: int) -> int:

@@ -152,7 +152,8 @@ def _answer_query(path: str) -> Answer:
         return 200, {"count": len(rows), "stores": rows}
     if path == "/members":
         lead = _build_member(THIS_MEMBER.leader)
-        return 200, {"members": [_build_member(n) for n in MEMBER_NAMES], "leader": lead, "etcd_leader": lead}
+        members = [_build_member(name) for name in MEMBER_NAMES]
+        return 200, {"header": {"cluster_id": 7001}, "members": members, "leader": lead, "etcd_leader": lead}
     if path.startswith("/regions/check/"):
         return 200, {"count": 0, "regions": []}
     balance = ["balance-leader-scheduler", "balance-region-scheduler", "balance-hot-region-scheduler"]
