@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from console.model.cluster import Cluster
-from console.model.component import SERVER_ROLES
 from console.model.crash import CRASH_SIGNALS, Crash, LastWords
 from console.model.fault import Injection
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
-from console.tikv.names import find_role
+from console.tikv.server_ends import ENDING_FAULTS, RUINING_FAULTS, list_wordless_ends
 
-from .symptoms import MOMENT_S, ORDERLY_ENDS, is_silent_end
+from .symptoms import MOMENT_S, ORDERLY_ENDS
 
-_ENDING_FAULTS = (
-    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART, FaultWord.LONG_ABSENCE),
-    *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
-)
-_RUINING_FAULTS = (FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE)  # a fresh lab reverts them
 ALL_SERVERS = "*"
 
 
@@ -38,9 +32,9 @@ def list_ordered_ends(injection: Injection, since: float, until: float = math.in
     """Return the ends that an injection orders between two times; none if it leaves processes running."""
     if injection.kind == FaultWord.DISK_HANG:
         return [OrderedEnd(target.service, since, until, is_over_disk=True) for target in injection.targets]
-    if injection.kind in _RUINING_FAULTS:
+    if injection.kind in RUINING_FAULTS:
         return [OrderedEnd(ALL_SERVERS, since, until)]
-    if injection.kind not in _ENDING_FAULTS:
+    if injection.kind not in ENDING_FAULTS:
         return []
     return [OrderedEnd(target.service, since, until) for target in injection.targets]
 
@@ -64,45 +58,12 @@ def list_crashes(
     hangs = [end for end in ordered if end.is_over_disk]
     ordered = [end for end in ordered if not end.is_over_disk]
     crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, hangs)]
-    for component, t, end in _list_wordless_ends(cluster, incidents):
+    for component, t, end in list_wordless_ends(cluster, incidents):
         if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
             continue
         if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered, cluster):
             crashes.append(Crash(component, t, LastWords(_describe_wordless_end(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
-
-
-def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:
-    """Return every crash that last words or an exit code show, oldest first."""
-    by_code = [
-        Crash(component, t, LastWords(f"it {end.other}"))
-        for component, t, end in _list_wordless_ends(cluster, incidents)
-        if end.fault is FaultWord.CRASH
-    ]
-    return sorted([*cluster.crashes, *by_code], key=lambda crash: crash.t)
-
-
-def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[str]:
-    """Return the servers that have ended without a shutdown, and of which nothing tells how."""
-    ends = _list_wordless_ends(cluster, incidents)
-    return list(dict.fromkeys(component for component, _, end in ends if is_silent_end(end)))
-
-
-def is_ending_fault(kind: str) -> bool:
-    """Return whether a kind of fault ends processes."""
-    return kind in (*_ENDING_FAULTS, *_RUINING_FAULTS)
-
-
-def _list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
-    """Yield the component, the time and the finding of each end of a server that left no last words."""
-    for incident in incidents:
-        told = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
-        for end in incident.facts:
-            if end.symptom is not Symptom.EXITED or end.component is None or end.component in told:
-                continue
-            if find_role(cluster, end.component) in SERVER_ROLES:
-                # A finding that came again has the name and the exit code of its latest time.
-                yield end.component, end.onset if end.again is None else end.again, end
 
 
 def _is_expected(crash: Crash, hangs: Sequence[OrderedEnd]) -> bool:

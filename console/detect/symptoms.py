@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, Flag, IntEnum, auto
 from functools import partial
 
-from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE, SILENT_END
+from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -298,11 +298,6 @@ def is_own_exit(finding: Finding) -> bool:
 def is_failure_code(code: float | None) -> bool:
     """Return whether an exit code is an error of the program, or a signal by which the system ends a faulty one."""
     return code in CRASH_SIGNALS or (code not in (None, *EXIT_CODES_OF_STOP) and code not in _EXIT_CODES_OF_SIGNALS)
-
-
-def is_silent_end(finding: Finding) -> bool:
-    """Return whether a process has ended of which neither the system nor its log tells how: a kill, or a crash."""
-    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == SILENT_END
 
 
 def format_figure(value: float | None) -> str:

@@ -9,7 +9,7 @@ from statistics import fmean, median, pstdev
 from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, is_silent_end
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
 from console.model.client_account import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
@@ -19,6 +19,7 @@ from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.names import find_role
+from console.tikv.server_ends import is_silent_end
 
 from .signatures import Clue, load_tables
 

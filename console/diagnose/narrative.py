@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding, is_silent_end
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding
 from console.model.client_account import ClientAccount, build_account
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
@@ -19,6 +19,7 @@ from console.model.region_health import count_leaders
 from console.model.text import format_duration, join_words, pluralize
 from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
+from console.tikv.server_ends import is_silent_end
 
 from .client_words import describe_account
 from .commands import fill_commands, find_component

@@ -19,7 +19,6 @@ from rich.console import Console
 from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
-from console.detect.crashes import is_ending_fault, list_possible_crashes, list_seen_crashes
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import list_components
@@ -39,6 +38,7 @@ from console.model.text import (
     pluralize,
 )
 from console.model.view import Mode, Timer, View
+from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
 
 from .formatting import format_seconds
 from .panes.check_line import draw_check_legend, draw_check_line

@@ -53,8 +53,8 @@ def test_a_demo_as_a_tape(tmp_path: Path) -> None:
     assert [t for t, _, _ in shown] == sorted(t for t, _, _ in shown)
     assert [data for _, code, data in shown if code == "m"] == [p.shown_title for p in script.chapter]
     screen = render_last_screen(path, (80, 24))
-    assert "SIMULATED" in screen
-    assert "7/7 Report" in screen
+    assert " SIM " in screen
+    assert "7/7 Result" in screen
 
 
 @pytest.mark.thorough
@@ -83,7 +83,7 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
         for seed in ("1", "2")
     ]  # fmt: skip
     assert said[0] == said[1]
-    assert "[7/7] Report" in said[0]
+    assert "[7/7] Result" in said[0]
 
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])

@@ -1,0 +1,57 @@
+"""How the servers of a cluster have ended, as their last words and the findings of incidents tell it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from console.model.cluster import Cluster
+from console.model.component import SERVER_ROLES
+from console.model.crash import SILENT_END, Crash, LastWords
+from console.model.incident import Finding, Incident
+from console.model.vocabulary import FaultWord, Symptom
+
+from .names import find_role
+
+ENDING_FAULTS = (
+    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART, FaultWord.LONG_ABSENCE),
+    *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
+)
+RUINING_FAULTS = (FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE)  # a fresh lab reverts them
+
+
+def is_silent_end(finding: Finding) -> bool:
+    """Return whether a process has ended of which neither the system nor its log tells how: a kill, or a crash."""
+    return finding.symptom is Symptom.EXITED and finding.fault is FaultWord.KILL and finding.other == SILENT_END
+
+
+def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:
+    """Return every crash that last words or an exit code show, oldest first."""
+    by_code = [
+        Crash(component, t, LastWords(f"it {end.other}"))
+        for component, t, end in list_wordless_ends(cluster, incidents)
+        if end.fault is FaultWord.CRASH
+    ]
+    return sorted([*cluster.crashes, *by_code], key=lambda crash: crash.t)
+
+
+def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[str]:
+    """Return the servers that have ended without a shutdown, and of which nothing tells how."""
+    ends = list_wordless_ends(cluster, incidents)
+    return list(dict.fromkeys(component for component, _, end in ends if is_silent_end(end)))
+
+
+def is_ending_fault(kind: str) -> bool:
+    """Return whether a kind of fault ends processes."""
+    return kind in (*ENDING_FAULTS, *RUINING_FAULTS)
+
+
+def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
+    """Yield the component, the time and the finding of each end of a server that left no last words."""
+    for incident in incidents:
+        told = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
+        for end in incident.facts:
+            if end.symptom is not Symptom.EXITED or end.component is None or end.component in told:
+                continue
+            if find_role(cluster, end.component) in SERVER_ROLES:
+                # A finding that came again has the name and the exit code of its latest time.
+                yield end.component, end.onset if end.again is None else end.again, end
