@@ -38,7 +38,7 @@ class CheckChapters:
 
     async def start_in_background(self) -> None:
         """Start the check unless one runs. Where it is refused the demo goes on, and its card says so."""
-        if refusal := await self._start():
+        if refusal := await self._start_unless_running():
             self._stage.print_line(f"the data is not checked: {refusal}")
             self._session.report_act(f"the data is not checked: {refusal}")
 
@@ -102,12 +102,12 @@ class CheckChapters:
                 self._note_deviation(f"the check found a violation: {state.judgement.reason}")
 
     async def _ensure_running(self) -> ExitCode | None:
-        if refusal := await self._start():
+        if refusal := await self._start_unless_running():
             self._note_deviation(f"the check was refused: {refusal}")
             return ExitCode.REFUSED
         return None
 
-    async def _start(self) -> str:
+    async def _start_unless_running(self) -> str:
         """Start a check unless one runs, and return why it is refused.
 
         A check that has found a violation keeps that verdict, so it is replaced.

@@ -229,17 +229,21 @@ class _LinePrinter:
             click.echo(f"      {clean_line(line, 1000)}")
 
 
+def _play_without_waiting(script: Script, target: str, timeout: float, given: dict[str, Any]) -> PlayedDemo:
+    from .tape.virtual_session import play_demo
+
+    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
+    return play_demo(
+        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
+    )
+
+
 def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -> int:
     """Play the demo on a simulated cluster without waiting: the same seed prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    from .tape.virtual_session import play_demo
-
-    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
-    played = play_demo(
-        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
-    )
+    played = _play_without_waiting(script, target, timeout, given)
     click.echo("SIMULATED cluster, played without waiting")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("the rules diagnose here; the model is asked on the screen, and on a lab", err=True)
@@ -339,8 +343,6 @@ def _follow_notes() -> int:
 def _record_tape(path: Path, script: Script, size: str, version: str, target: str, timeout: float, **given: Any) -> int:
     from console.demo.tape.recording import record_demo
 
-    from .tape.virtual_session import play_demo
-
     if (
         given["sim"] is False
         or given["local"] is not None
@@ -351,10 +353,7 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
-    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
-    played = play_demo(
-        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
-    )
+    played = _play_without_waiting(script, target, timeout, given)
     if played.code != ExitCode.OK:
         raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played)}", played.code)
     write_tape(path, lambda progress: record_demo(path, script, played, form, progress))

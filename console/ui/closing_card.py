@@ -173,7 +173,9 @@ class ClosingCard:
         for check in checks:
             facts.append(("data", self._hide_names(format_judgement(check.judgement))))
             facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
-        unchecked = [n for n, timer in self._faults.items() if not any(_overlaps(check, timer) for check in checks)]
+        unchecked = [
+            n for n, timer in self._faults.items() if not any(_is_partly_checked(check, timer) for check in checks)
+        ]
         if checks and unchecked:
             facts.append(("data", f"not checked during {self._name_faults(unchecked)}"))
         return facts or [("data", "not checked")]
@@ -183,8 +185,10 @@ class ClosingCard:
         return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
 
     def _describe_coverage(self, check: CheckState) -> str:
-        whole = [number for number, timer in self._faults.items() if _covers(check, timer)]
-        partly = [number for number, timer in self._faults.items() if _overlaps(check, timer) and number not in whole]
+        whole = [number for number, timer in self._faults.items() if _is_wholly_checked(check, timer)]
+        partly = [
+            number for number, timer in self._faults.items() if _is_partly_checked(check, timer) and number not in whole
+        ]
         parts = [f"throughout {self._name_faults(whole)}"] if whole else []
         if partly:
             parts.append(f"during a part of {self._name_faults(partly)}")
@@ -257,7 +261,7 @@ def _describe_reads(check: CheckState) -> str:
     return "with reads from leaders"
 
 
-def _overlaps(check: CheckState, timer: Timer) -> bool:
+def _is_partly_checked(check: CheckState, timer: Timer) -> bool:
     """Return whether a check's clients were at work at some time of a fault."""
     if check.recorded is None:
         return False
@@ -265,9 +269,9 @@ def _overlaps(check: CheckState, timer: Timer) -> bool:
     return timer.zero < ended and (timer.reverted is None or began < timer.reverted)
 
 
-def _covers(check: CheckState, timer: Timer) -> bool:
+def _is_wholly_checked(check: CheckState, timer: Timer) -> bool:
     """Return whether a check's clients were at work from the injection to the revert, or until now."""
-    if check.recorded is None or not _overlaps(check, timer):
+    if check.recorded is None or not _is_partly_checked(check, timer):
         return False
     began, ended = check.recorded
     return began <= timer.zero and (check.is_running or (timer.reverted is not None and timer.reverted <= ended))

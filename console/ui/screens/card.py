@@ -47,10 +47,6 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
     def list_places(self) -> tuple[Where, ...]:
         return (Where.CARD, Where.OVER, *self.list_playing_places(), Where.SCREEN)
 
-    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Let `esc` go back to the dashboard in a demo too."""
-        return action != "abort" and super().check_action(action, parameters)
-
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         if new.sight not in (Sight.CARD, None):  # the presenter has gone back

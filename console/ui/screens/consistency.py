@@ -226,10 +226,6 @@ class ConsistencyScreen(PlayableScreen, inherit_bindings=False):
     def list_places(self) -> tuple[Where, ...]:
         return (*self.list_playing_places(), Where.CHECK, Where.OVER, Where.SCREEN)
 
-    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Let `esc` go back to the dashboard in a demo too."""
-        return action != "abort" and super().check_action(action, parameters)
-
     def action_check(self) -> None:
         """Go back while a check runs; after its end, offer the next one."""
         check = self.view.cluster.consistency

@@ -59,6 +59,8 @@ class PlayableScreen(ConsoleScreen):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         if action in _TRANSPORT_ACTIONS:
             return self.console.transport is not None
+        if action == "abort" and Where.OVER in self.list_places():
+            return False  # `esc` goes back to the dashboard in a demo too
         if action in ("next", "previous", "abort"):
             return self.console.demo is not None
         return super().check_action(action, parameters)

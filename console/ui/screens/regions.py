@@ -44,10 +44,6 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     def list_places(self) -> tuple[Where, ...]:
         return (Where.REGIONS, Where.OVER, *self.list_playing_places(), Where.SCREEN)
 
-    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Let `esc` go back to the dashboard in a demo too."""
-        return action != "abort" and super().check_action(action, parameters)
-
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
         self._set_watching(self.is_current)  # the session may be newer than the screen
