@@ -112,11 +112,11 @@ class Tasks:
 
     def __init__(self) -> None:
         self._tasks: dict[str, asyncio.Task[object]] = {}
+        self._is_closed = False
 
     def start(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        """Start a task, unless one of that name runs."""
-        running = self._tasks.get(name)
-        if running is not None and not running.done():
+        """Start a task, unless one of that name runs, or the set is closed and so nobody would wait for it."""
+        if self._is_closed or name in self:
             work.close()
             return
         self._tasks = {n: t for n, t in self._tasks.items() if not t.done()}
@@ -137,6 +137,7 @@ class Tasks:
 
     async def close(self, deadline_s: float = 2.0) -> None:
         """Cancel all tasks and wait for their end."""
+        self._is_closed = True
         tasks = list(self._tasks.values())
         self._tasks.clear()
         for task in tasks:

@@ -232,7 +232,7 @@ def _remove_store(store: int) -> Answer:
     """Make a store a tombstone at once: a stand-in has no replica to move first."""
     row = THIS_MEMBER.stores.pop(store)
     THIS_MEMBER.told.departed.append([store, row["start"]])
-    THIS_MEMBER.told.tombstones.append({"id": store, "address": row["address"]})
+    THIS_MEMBER.told.tombstones.append(_build_store(row, 0)["store"])  # PD keeps its labels and its start
     return 200, "The store is set as Offline."
 
 
