@@ -165,7 +165,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         unexpected=(*ended.deviations, *ended.skipped, *describe_outage(samples)),
         detection_s=detection_s,
         seen=seen,
-        explained=diagnosis.verdict if diagnosis is not None else "",
+        explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
         advice=tuple(advise_on_outage(samples)),
         recovery_s=recovery_s,
         outage_s=outage_s,

@@ -489,8 +489,8 @@ class GuidedDemo:
                 self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
         if self._check.summary:
             self._stage.print_line(self._check.summary)
-        if run is not None and run.verdict:
-            self._stage.print_line(f"the diagnosis compared with the truth: {run.verdict}")
+        if run is not None and run.score is not None:
+            self._stage.print_line(f"the diagnosis compared with the truth: {run.score.format_marks()}")
         for deviation in (*self.deviations, *self.skipped):
             self._stage.print_line(f"deviation: {deviation}")
         self._stage.print_line(f"flight record: {self._session.view().record_path or 'none'}")

@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
+from .vocabulary import format_answer_word
+
 RULES_AUTHOR = "rules"
 LASTED_BLANK = "{lasted}"
 _DELAY_PATTERN = re.compile(r" [+-]\d+\.\d s:")
@@ -134,6 +136,33 @@ def remove_delay(evidence: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class DiagnosisScore:
+    """How a diagnosis compares with the fault that was injected."""
+
+    kind: str  # of the injected fault
+    component: str  # of the injected fault
+    is_kind_correct: bool
+    is_component_correct: bool
+    onset_error_s: float | None  # None if the diagnosis gives no onset
+
+    def format_marks(self) -> str:
+        """Return the score as reports have it: `kind ✓ component ✓ onset 0.3 s off`."""
+        kind = "✓" if self.is_kind_correct else "✗"
+        component = "✓" if self.is_component_correct else "✗"
+        onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f} s off"
+        return f"kind {kind}{format_answer_word(self.kind)} component {component}{onset}"
+
+    def describe(self) -> str:
+        """Return the injected fault, and whether the diagnosis has named it."""
+        fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
+        if not self.is_kind_correct:
+            return f"{fault}; the diagnosis did not name this fault"
+        if not self.is_component_correct:
+            return f"{fault}; the diagnosis named another component"
+        return f"{fault}, as diagnosed"
+
+
+@dataclass(frozen=True, slots=True)
 class DiagnosisRun:
     """One request to one diagnostician, as the pane shows it. Times are seconds on the session clock."""
 
@@ -150,4 +179,4 @@ class DiagnosisRun:
     tokens_in: int | None = None
     tokens_out: int | None = None
     cost_usd: float | None = None
-    verdict: str = ""  # after the reveal: "kind ✓ component ✓ time 0.3 s off"
+    score: DiagnosisScore | None = None  # after the revert

@@ -19,7 +19,7 @@ from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.diagnose.pipeline import JudgedIncident
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
+from console.model.diagnosis import DiagnosisRun, DiagnosisScore, DiagnosisStatus
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
@@ -146,12 +146,12 @@ class Diagnoser:
         """Return the newest run about an incident."""
         return next((run for run in (self._run, *self.earlier) if run is not None and run.incident == incident), None)
 
-    def set_verdict(self, incident: str, verdict: str) -> None:
+    def set_score(self, incident: str, score: DiagnosisScore) -> None:
         """Add to the newest answer about an incident how it compares with the injected fault."""
         newest = self.find_run(incident)
-        self._earlier = [replace(run, verdict=verdict) if run is newest else run for run in self._earlier]
-        if self._run is not None and self._run.incident == incident and self._run.verdict != verdict:
-            self._set_run(replace(self._run, verdict=verdict))
+        self._earlier = [replace(run, score=score) if run is newest else run for run in self._earlier]
+        if self._run is not None and self._run.incident == incident and self._run.score != score:
+            self._set_run(replace(self._run, score=score))
 
     def cancel(self) -> bool:
         """Cancel the answer that is being written; its text so far stays."""

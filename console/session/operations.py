@@ -46,7 +46,7 @@ from .components import SessionResources
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
 from .load_controller import LoadController, LoadRefusedError
-from .verdict import describe_verdict, find_judged_incident, score_injection
+from .verdict import find_judged_incident, score_diagnosis, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
@@ -313,7 +313,7 @@ class Operations:
             incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
         run = self._diagnoser.find_run(incident)
         if run is not None and run.diagnosis is not None:
-            self._diagnoser.set_verdict(incident, describe_verdict(run.diagnosis, result, zero))
+            self._diagnoser.set_score(incident, score_diagnosis(run.diagnosis, result, zero))
 
     # -- lever and load ---------------------------------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from console.diagnose.pipeline import JudgedIncident
-from console.model.diagnosis import Diagnosis
+from console.model.diagnosis import Diagnosis, DiagnosisScore
 from console.model.fault import Injection, Revert
 from console.model.incident import Finding, Incident
 from console.model.ticket import identify_cause
@@ -13,7 +13,6 @@ from console.model.vocabulary import (
     LOAD_FAULTS,
     PD_WIDE_FAULTS,
     FaultWord,
-    format_answer_word,
     is_correct_diagnosis,
     is_usually_invisible,
     list_valid_components,
@@ -102,16 +101,19 @@ async def find_earlier_start(components: SessionResources, lab: str, incident: I
     return max((t.began_wall for t in ongoing if t.component == identify_cause(incident)[0]), default=None)
 
 
-def describe_verdict(diagnosis: Diagnosis, revert: Revert, zero: float) -> str:
-    """Return how good a diagnosis was.
+def score_diagnosis(diagnosis: Diagnosis, revert: Revert, zero: float) -> DiagnosisScore:
+    """Compare a diagnosis with the injected fault.
 
     Args:
         zero: The time of the injection on the session clock.
     """
-    kind = "✓" if is_correct_diagnosis(diagnosis.fault, revert.kind) else "✗"
-    component = "✓" if _is_component_correct(diagnosis, revert) else "✗"
-    off = "" if diagnosis.onset is None else f" onset {abs(diagnosis.onset - zero):.1f} s off"
-    return f"kind {kind}{format_answer_word(revert.kind)} component {component}{off}"
+    return DiagnosisScore(
+        kind=revert.kind,
+        component=revert.component,
+        is_kind_correct=is_correct_diagnosis(diagnosis.fault, revert.kind),
+        is_component_correct=_is_component_correct(diagnosis, revert),
+        onset_error_s=None if diagnosis.onset is None else abs(diagnosis.onset - zero),
+    )
 
 
 def score_injection(injection: Injection, revert: Revert, judged: Sequence[JudgedIncident]) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom, find_answer_word
-from console.session.verdict import describe_verdict, score_injection
+from console.session.verdict import score_diagnosis, score_injection
 from tests.faults.fixtures import KINDS
 
 
@@ -27,18 +27,26 @@ def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_can_be_said_right(kind: str) -> None:
-    assert describe_verdict(build_diagnosis(find_answer_word(kind)), build_revert(kind), 5.0).startswith("kind ✓")
-    assert describe_verdict(build_diagnosis("unknown"), build_revert(kind), 5.0).startswith("kind ✗")
+    assert score_diagnosis(build_diagnosis(find_answer_word(kind)), build_revert(kind), 5.0).is_kind_correct
+    assert not score_diagnosis(build_diagnosis("unknown"), build_revert(kind), 5.0).is_kind_correct
 
 
-def test_what_is_said_of_the_reveal() -> None:
-    assert (
-        describe_verdict(build_diagnosis("pause", 5.3), build_revert("pause"), 5.0)
-        == "kind ✓ component ✓ onset 0.3 s off"
-    )
-    assert (
-        describe_verdict(build_diagnosis("loss"), build_revert("corrupt"), 5.0) == "kind ✓ (shows as loss) component ✓"
-    )
+@pytest.mark.parametrize(
+    ("diagnosis", "kind", "marks", "words"),
+    [
+        (build_diagnosis("pause", 5.3), "pause", "kind ✓ component ✓ onset 0.3 s off", "pause on tikv1, as diagnosed"),
+        (
+            build_diagnosis("loss"),
+            "corrupt",
+            "kind ✓ (shows as loss) component ✓",
+            "corrupt (shows as loss) on tikv1, as diagnosed",
+        ),
+        (build_diagnosis("loss"), "kill", "kind ✗ component ✓", "kill on tikv1; the diagnosis did not name this fault"),
+    ],
+)
+def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:
+    score = score_diagnosis(diagnosis, build_revert(kind), 5.0)
+    assert (score.format_marks(), score.describe()) == (marks, words)
 
 
 def build_injection(kind: str = "pause") -> Injection:
@@ -110,8 +118,8 @@ def test_of_two_faults_the_shown_diagnosis_is_compared_with_its_own() -> None:
             await asyncio.sleep(5)
             await session.operations.revert(session.view().injections[1].id)
             assert session.diagnoser.run is not None
-            assert not session.diagnoser.run.verdict
+            assert session.diagnoser.run.score is None
             await session.operations.revert(session.view().injections[0].id)
-            return session.diagnoser.run.verdict
+            return session.diagnoser.run.score.format_marks()
 
     assert run_in_virtual_time(reveal_pause()).startswith("kind ✓ component ✓")

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import pytest
+
+from console.model.view import Chapter, Sight
+from console.ui.screens.card import CardScreen
 
 from . import fakes
 from .driving import open_app
@@ -97,6 +101,13 @@ async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
         assert "space continues" in d.read_text("Bars")
         await d.press("space", "5", "space")
         assert len(d.session.list_calls("next_chapter")) == 2
+
+
+async def test_a_demo_ends_on_its_card_although_space_came_before_the_frame() -> None:
+    async with open_app(view=fakes.build_demo()) as d:
+        d.session.view = lambda: replace(fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", sight=Sight.CARD))
+        await d.press("space")
+        assert isinstance(d.app.current, CardScreen)
 
 
 @pytest.mark.thorough

@@ -155,7 +155,10 @@ class Ports:
     def _create_server(self, handle: RequestHandler, get_listener: Callable[[], PortListener]) -> web.Server:
         async def handle_request(request: web.BaseRequest) -> web.StreamResponse:
             get_listener().note_request(request.transport)
-            return await handle(get_listener(), request)
+            try:
+                return await handle(get_listener(), request)
+            except ConnectionResetError:  # the client has hung up, and nobody reads this answer
+                return web.Response(status=503)
 
         server = web.Server(
             handle_request, keepalive_timeout=KEEPALIVE_S, access_log=None, logger=LOG, handler_cancellation=True

@@ -258,9 +258,9 @@ class DiagnosisView(Pane):
             rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
         if diagnosis is not None and diagnosis.is_over and not others and not build_story(self.view).causes:
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
-        if run.verdict:
-            label = line(("correct?", "head"))
-            rows += [EMPTY_LINE, *_wrap_paragraph(run.verdict, columns, "accent", label, LABEL_WIDTH)]
+        if run.score is not None:
+            label = line(("injected", "head"))
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe(), columns, "accent", label, LABEL_WIDTH)]
         return [Row(r) for r in rows]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:

@@ -171,10 +171,10 @@ class DetectionTimer(Pane):
         if lane.seconds is not None:
             is_first = timer.detected is not None and lane.seconds == max(0.0, timer.detected - timer.zero)
             value = (format_seconds(lane.seconds), "accent" if is_first else "strong")
-        elif timer is IDLE_TIMER or is_blind_spot:
+        elif timer is IDLE_TIMER or is_blind_spot or timer.reverted is not None:
             value = ("—", "faint")
         else:
-            value = ("not yet" if timer.running and timer.reverted is None else "never", "dim")
+            value = ("not yet" if timer.running else "never", "dim")
         width = room - NAME_WIDTH - VALUE_WIDTH
         track = self._draw_track(lane, timer, width) if width >= MIN_TRACK_WIDTH and not is_blind_spot else EMPTY_LINE
         return (*name, *pad(track, max(0, width)), (value[0].rjust(VALUE_WIDTH), value[1]))

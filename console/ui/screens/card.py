@@ -49,7 +49,7 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if new.sight not in (Sight.CARD, None):  # the presenter has gone back
+        if old.sight is Sight.CARD and new.sight not in (Sight.CARD, None):  # the presenter has gone back
             self.close()
 
     def action_card(self) -> None:

@@ -112,6 +112,14 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         elif (pane := next((p for p in self.panes if p.id == sight), None)) is not None:
             self.focus_behind_overlay(pane)
 
+    def action_next(self) -> None:
+        """Go on. A demo ends on its card, also if the key comes before the frame that would have opened it."""
+        session = self.console.session
+        is_ending = session is not None and session.view().sight is Sight.CARD
+        super().action_next()
+        if is_ending:
+            self.console.show_screen(Sight.CARD)
+
     def refresh_layout(self) -> None:
         """Lay the panes out again. A child asks for it, because only that makes its parent arrange again."""
         self.topology.refresh(layout=True)
