@@ -61,7 +61,7 @@ class CheckChapters:
         if judgement.verdict is Verdict.VIOLATED:
             self.summary = judgement.reason
         elif judgement.verdict is Verdict.VALID:
-            stall = f"Some writes stalled for {self._state.longest_gap_s:.1f} s"
+            stall = f"The check's own writes waited up to {self._state.longest_gap_s:.0f} s"
             self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, and nothing was lost."
             self._stage.print_line(f"{self.summary} {format_counts(judgement)}")
         else:

@@ -111,6 +111,8 @@ class InjectionRequest:
     limit: int | None = None  # a blast radius narrower than the console's own; never wider
 
 
+HIDDEN_NAME = "hidden"  # stands for the kind and the targets of a fault that the audience has to guess
+HIDDEN_TITLE = "a hidden fault"
 SAME_REQUEST_S = 1.0  # between the plans for the targets of one request
 DETACHED_OWNER = "detached"
 ASKED_FOR = "asked for"  # the reason of a revert that the operator asked for
@@ -220,6 +222,11 @@ class Injection:
     def component(self) -> str:
         """The target services, sorted and joined by commas."""
         return ",".join(sorted(t.service for t in self.targets))
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether its kind and its targets are kept from the audience."""
+        return self.kind == HIDDEN_NAME
 
     @property
     def far_side(self) -> tuple[str, ...]:

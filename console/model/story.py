@@ -18,6 +18,7 @@ from .component import SERVER_ROLES, Role
 from .component_health import is_unable_to_lead, judge_components
 from .consistency import Verdict
 from .diagnosis import SEVERITIES, Diagnosis
+from .fault import InjectionState
 from .incident import Incident
 from .region_health import RegionHealth, judge_regions
 from .text import format_duration
@@ -125,7 +126,10 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
         if incident.ended is None and incident.id in view.verdicts:
             reverted = reverted_at.get(incident.id, float("inf"))
             is_reverted = reverted <= view.now and all((f.again or f.seen) <= reverted for f in incident.facts)
-            is_in_force = incident.id in view.causes and reverted > view.now
+            injection = view.causes.get(incident.id)
+            # A restart is over with its call, and the console only waits for the server's return.
+            is_lasting = injection is not None and injection.state is not InjectionState.APPLIED
+            is_in_force = is_lasting and reverted > view.now
             causes.append(
                 OpenCause(incident, view.verdicts[incident.id], reverted if is_reverted else None, is_in_force)
             )

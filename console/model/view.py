@@ -91,6 +91,7 @@ class Timer:
     first_token: float | None = None  # of a model
     diagnosed: float | None = None
     reverted: float | None = None
+    ended: float | None = None  # when the fault had left its last target, by a revert or by itself as a restart does
     recovered: float | None = None
     running: bool = True
     before: bool = False  # the incident began before the session, so no vantage point was first

@@ -10,14 +10,14 @@ from console.diagnose.pipeline import JudgedIncident
 from console.diagnose.signatures import load_signatures
 from console.model.client_account import build_account
 from console.model.cluster import Cluster
+from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
-from console.model.fault import Injection, group_by_request
+from console.model.fault import HIDDEN_NAME, HIDDEN_TITLE, Injection, group_by_request
 from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
 from console.model.vocabulary import FaultWord, Symptom, find_answer_word, is_correct_diagnosis
 
-from .game_master import HIDDEN_NAME
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident, list_affected_components
 
 STARTUP_S = 8.0  # an incident found while the console starts was there before
@@ -52,7 +52,7 @@ class DetectionTiming:
 
     def find_causes(self, injections: Sequence[Injection], judged: Sequence[JudgedIncident]) -> Mapping[str, Injection]:
         """Return the live injections by the incident that each has caused. A secret one is left out."""
-        live = (i for i in self._list_started(injections) if i.state.live and i.component != HIDDEN_NAME)
+        live = (i for i in self._list_started(injections) if i.state.live and not i.is_hidden)
         found = ((self._find_effect(i, judged), i) for i in live)
         return {j.incident.id: i for j, i in found if j is not None}
 
@@ -80,7 +80,8 @@ class DetectionTiming:
         for each in judged:
             incident = each.incident
             is_explained = incident.id in explained or _is_aftermath(incident) or self._may_be_effect(incident, started)
-            if incident.sure and not is_explained:
+            # A violation is no failure of a server: the check that found it reports it.
+            if incident.sure and not is_explained and incident.component != CHECKED_COMPONENT:
                 timer = known.get(incident.id) or Timer("", incident.began, before=incident.opened <= STARTUP_S)
                 timers[incident.id] = _follow_incident(
                     replace(timer, title=UNANNOUNCED_PREFIX + incident.component), each
@@ -108,10 +109,11 @@ class DetectionTiming:
     ) -> Timer:
         """Return the timer of a request. It times the first injection, and runs until the last one has ended."""
         places = ",".join(dict.fromkeys(i.place for i in request))
-        title = f"{injection.kind} {places if len(request) <= MAX_NAMED_TARGETS else f'{len(request)} servers'}"
+        if len(request) > MAX_NAMED_TARGETS:
+            places = f"{len(request)} servers"
         timer = replace(
             timer,
-            title=title,
+            title=HIDDEN_TITLE if injection.is_hidden else f"{injection.kind} {places}",
             kind=injection.kind,
             returned=injection.returned,
             reverted=self._removed_at.get(injection.id),
@@ -121,11 +123,13 @@ class DetectionTiming:
         brief = next((each for each in judged if each.incident.id == timer.incident and each.incident.flicker), None)
         timer = _follow_incident(timer, self._find_effect(injection, judged) or brief, injection.kind)
         is_in_force = any(i.state.live and i.id not in self._removed_at for i in request)
+        ends = (self._removed_at.get(i.id, i.returned) for i in request)
+        timer = replace(timer, ended=None if is_in_force else max(filter(None, ends), default=timer.zero))
         if len(request) > 1 and timer.recovered is not None:
             effects = (self._find_effect(i, judged) for i in request if i.called is not None)
-            ends = [each.incident.ended for each in effects if each is not None]
-            is_in_force = is_in_force or None in ends
-            timer = replace(timer, recovered=None if is_in_force else max(end or 0.0 for end in ends))
+            recoveries = [each.incident.ended for each in effects if each is not None]
+            is_in_force = is_in_force or None in recoveries
+            timer = replace(timer, recovered=None if is_in_force else max(t or 0.0 for t in recoveries))
         return replace(timer, running=timer.running or is_in_force)
 
     def _find_effect(self, injection: Injection, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
@@ -232,6 +236,5 @@ def _add_outcome(timer: Timer, cluster: Cluster) -> Timer:
 def _has_other_cause(judged: JudgedIncident, injection: Injection) -> bool:
     """Return whether a later fact names another fault: an injection without an effect matches whatever comes next."""
     is_later = judged.incident.began > (injection.called or 0.0) + ONSET_TOLERANCE_S
-    is_known = injection.kind != HIDDEN_NAME
-    is_other = is_known and not is_correct_diagnosis(judged.diagnosis.fault, injection.kind)
+    is_other = not injection.is_hidden and not is_correct_diagnosis(judged.diagnosis.fault, injection.kind)
     return is_later and bool(judged.incident.facts) and is_other

@@ -8,13 +8,12 @@ from dataclasses import replace
 
 from console.faults.fault_catalogue import FAULTS
 from console.model.component import Role
-from console.model.fault import Fault, Injection, InjectionRequest, Refusal, Target
+from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import PD_WIDE_FAULTS, FaultWord, is_usually_invisible
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"
-HIDDEN_NAME = "hidden"
 MAX_TRIES = 5
 RANDOM_SELECTOR = "random"
 # Their signs are only in PD's configuration, or need another event to appear: an audience would see nothing.

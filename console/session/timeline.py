@@ -12,8 +12,8 @@ from console.model.cluster import Cluster, EngineEvent
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import LAST_WORDS_KIND
 from console.model.failure_words import describe_failure
-from console.model.fault import Outcome
-from console.model.incident import Incident
+from console.model.fault import HIDDEN_TITLE, Outcome
+from console.model.incident import Incident, Vantage
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
 from console.model.private_text import hide_private
 from console.model.session_events import (
@@ -210,10 +210,13 @@ class Timeline:
                 return
 
     def _add_injection(self, event: Injected) -> None:
-        self._faulty[event.injection.id] = {target.service for target in event.shown.targets}
+        if event.injection.state.live:
+            self._faulty[event.injection.id] = {target.service for target in event.shown.targets}
         seconds = event.injection.expires_wall - event.injection.began_wall
         where = f" (host {event.shown.host})" if event.shown.host else ""
-        text = f"{event.shown.kind} on {event.shown.place}{where} for at most {seconds:.0f} s"
+        text = HIDDEN_TITLE if event.shown.is_hidden else f"{event.shown.kind} on {event.shown.place}{where}"
+        if event.injection.state.live:
+            text += f" for at most {seconds:.0f} s"
         self.add_event(event.began, "operator", f"{text}, by another process" if event.elsewhere else text, "act")
 
     def _add_incident(self, t: float, incident: Incident) -> None:
@@ -235,6 +238,8 @@ class Timeline:
         component = first.component or incident.component
         reported = self._engine_warnings.get(component)
         is_reported = reported is not None and abs(reported - first.seen) <= SAME_EVENT_S
+        if first.vantage is Vantage.WORKLOAD and self._loss is not None:
+            return  # the line about the clients has told it
         if not is_reported and first.seen != incident.find_pd_notice():
             t = max(first.seen, incident.opened)
             self._first_signs[component] = self.add_event(t, "detected", first.text, "bad")

@@ -21,7 +21,6 @@ from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
 from .components import SessionResources
-from .game_master import HIDDEN_NAME
 
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
 ONSET_TOLERANCE_S = (
@@ -54,7 +53,7 @@ def match_incident(zero: float, components: Collection[str] | None, incidents: S
 
 def list_affected_components(injection: Injection) -> set[str] | None:
     """Return the components at which an injection may show; None for additional load and for a secret fault."""
-    is_anywhere = injection.kind in LOAD_FAULTS or injection.component == HIDDEN_NAME
+    is_anywhere = injection.kind in LOAD_FAULTS or injection.is_hidden
     return None if is_anywhere else list_valid_components(injection.kind, injection.component)
 
 

@@ -138,17 +138,18 @@ class ClosingCard:
 
     def _list_tables(self) -> list[Table]:
         """Return the table of faults and that of other incidents, if they have rows."""
-        faults = [self._build_fault_row(number, timer) for number, timer in self._faults.items()]
+        faults = Table(_FAULT_TITLES, [self._build_fault_row(timer) for timer in self._faults.values()])
+        if self._fault_count > 1:
+            numbered = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
+            faults = Table(("#", *faults.titles), numbered)
         outcomes = (build_outcome(timer, self._view) for timer in self._incidents)
         incidents = [(self._hide_names(outcome.title), _describe_clients(outcome)) for outcome in outcomes]
-        return [table for table in (Table(_FAULT_TITLES, faults), Table(_INCIDENT_TITLES, incidents)) if table.rows]
+        return [table for table in (faults, Table(_INCIDENT_TITLES, incidents)) if table.rows]
 
-    def _build_fault_row(self, number: int, timer: Timer) -> tuple[str, ...]:
+    def _build_fault_row(self, timer: Timer) -> tuple[str, ...]:
         outcome = build_outcome(timer, self._view)
         title = self._hide_names(outcome.title)
-        if self._fault_count > 1:
-            title = f"{number:>{len(str(self._fault_count))}} {title}"
-        lasted = "not over" if timer.reverted is None else format_duration(timer.reverted - timer.zero)
+        lasted = "not over" if timer.ended is None else format_duration(timer.ended - timer.zero)
         return title, lasted, _describe_detection(outcome), _describe_notice(outcome, timer), _describe_clients(outcome)
 
     def _list_facts(self) -> list[tuple[str, str]]:
@@ -248,7 +249,9 @@ def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
         return "—"
     if not timer.pd_sees:
         return "PD cannot see it"
-    return "not yet" if outcome.is_in_force else "reverted before PD noticed"
+    if outcome.is_in_force:
+        return "not yet"
+    return "over before PD noticed" if timer.reverted is None else "reverted before PD noticed"
 
 
 def _describe_clients(outcome: FaultOutcome) -> str:
@@ -266,15 +269,15 @@ def _is_partly_checked(check: CheckState, timer: Timer) -> bool:
     if check.recorded is None:
         return False
     began, ended = check.recorded
-    return timer.zero < ended and (timer.reverted is None or began < timer.reverted)
+    return timer.zero < ended and (timer.ended is None or began < timer.ended)
 
 
 def _is_wholly_checked(check: CheckState, timer: Timer) -> bool:
-    """Return whether a check's clients were at work from the injection to the revert, or until now."""
+    """Return whether a check's clients were at work from the injection to the end of the fault, or until now."""
     if check.recorded is None or not _is_partly_checked(check, timer):
         return False
     began, ended = check.recorded
-    return began <= timer.zero and (check.is_running or (timer.reverted is not None and timer.reverted <= ended))
+    return began <= timer.zero and (check.is_running or (timer.ended is not None and timer.ended <= ended))
 
 
 def _draw_table(table: Table, columns: int) -> list[Line]:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
+from console.model.ailments import UNSEEN
+from console.model.story import build_story
 from console.session.game_master import GAME_MASTER as GAME_MASTER
+from console.ui.closing_card import ClosingCard
 from tests.faults.fixtures import KINDS
 
 # A line that each demo must print, beside ending without a deviation.
@@ -66,10 +70,18 @@ def test_what_the_game_master_did_can_be_found_out_and_is_timed(seed: int) -> No
     assert played.code == 0
     assert "the cluster has recovered" in lines
     assert any(line.startswith("the diagnosis compared with the truth: kind ✓ component ✓") for line in lines), lines
-    secret = next(
-        v.timer for v in played.frames if v.timer and v.timer.title.startswith("hidden") and v.timer.diagnosed
-    )
+    secret = next(v.timer for v in played.frames if v.timer and v.timer.title == "a hidden fault" and v.timer.diagnosed)
     assert any(at for _, at in secret.lanes)
+
+
+@pytest.mark.thorough
+def test_a_fault_that_ends_by_itself_is_over_in_every_view() -> None:
+    frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
+    card = " ".join(ClosingCard(frames[-1]).format_text().split())
+    assert re.search(r"rolling-restart 3 servers \d+ s 0.0 s over before PD noticed", card), card
+    assert "checked throughout the fault" in card
+    assert not [event for event in frames[-1].timeline if "its fault lasts" in event.text]
+    assert not [view for view in frames if UNSEEN in build_story(view).ailments.values()]
 
 
 def test_every_kind_that_is_asked_for_exists() -> None:

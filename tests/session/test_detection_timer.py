@@ -15,7 +15,7 @@ from console.model.observation import CONSOLE, Observation
 from console.model.session_events import IncidentChange, IncidentChanged, Injected
 from console.model.vocabulary import FaultWord, Symptom
 from console.session.detection_timer import DetectionTiming
-from console.session.game_master import HIDDEN_NAME
+from console.session.game_master import hide_injection
 from console.session.timeline import MAX_EVENTS, Timeline
 
 
@@ -230,7 +230,7 @@ def test_only_a_live_and_known_injection_is_offered_as_the_cause() -> None:
     timing, seen, injection = DetectionTiming(), [build_incident(10.1, docker=10.2)], build_injection()
     assert timing.find_causes([injection], seen) == {"i1": injection}
     assert timing.find_causes([replace(injection, state=InjectionState.REVERTED)], seen) == {}
-    assert timing.find_causes([build_injection(service=HIDDEN_NAME)], seen) == {}
+    assert timing.find_causes([hide_injection(build_injection())], seen) == {}
     timing.record_beginning("x1", 10.0)
     assert timing.find_causes([build_foreign_injection()], seen)["i1"].id == "x1"
 

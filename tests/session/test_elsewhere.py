@@ -108,7 +108,7 @@ async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here
     await here.theirs.move(theirs, InjectionEvent.RECOVERED)
     await here.actor.refresh()
     here.timing.update(here.actor.injections, (), None, Cluster())
-    assert here.timing.timer == replace(timer, reverted=NOW, running=False, clients=ClientAccount())
+    assert here.timing.timer == replace(timer, reverted=NOW, ended=NOW, running=False, clients=ClientAccount())
 
 
 async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:

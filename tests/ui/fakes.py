@@ -413,7 +413,9 @@ def build_ended() -> View:
     return build_view(
         seq=7,
         incidents=(replace(INCIDENT, cause_ended=FAULT_AT + 20, ended=FAULT_AT + 21),),
-        timers=(replace(view.timer, reverted=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),),
+        timers=(
+            replace(view.timer, reverted=FAULT_AT + 20, ended=FAULT_AT + 20, recovered=FAULT_AT + 21, running=False),
+        ),
         diagnosis=replace(view.diagnosis, text=narrative, diagnosis=diagnosis),
         verdicts={INCIDENT.id: diagnosis},
     )

@@ -45,7 +45,15 @@ def read_card(*timers: Timer, checks: tuple[CheckState, ...] = ()) -> list[str]:
 
 
 def build_fault(zero: float) -> Timer:
-    return Timer("pause tikv1", zero, lanes=(("probe", zero + 1),), reverted=zero + 8, running=False, injection="x")
+    return Timer(
+        "pause tikv1",
+        zero,
+        lanes=(("probe", zero + 1),),
+        reverted=zero + 8,
+        ended=zero + 8,
+        running=False,
+        injection="x",
+    )
 
 
 def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None:
@@ -93,7 +101,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
         await d.press("S")
     page, picture = sorted((tmp_path / "cards").iterdir())
     assert f"]({picture.name})" in page.read_text()
-    assert "| 1 kill tikv1 | 22 s | 0.1 s |" in page.read_text()
+    assert "| 1 | kill tikv1 | 22 s | 0.1 s |" in page.read_text()
     assert "░" in "".join(ET.parse(picture).getroot().itertext())
     assert 'url("http' not in picture.read_text()
 

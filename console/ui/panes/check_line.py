@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from console.model import consistency
 from console.model.consistency import CheckState, Verdict, format_counts
 from console.ui.styled_text import EMPTY_LINE, Line, Span, line, merge_spans
@@ -19,13 +21,20 @@ DONE_LOOK = ("▪", "area", "done")
 
 
 def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
-    """Return a line in which each cell shows the worst that any client of the check met in its time."""
-    cells = list[Span]()
-    for column in zip(*check.draw_lanes(axis.began, axis.step_s, axis.columns), strict=True):
-        met = set(column) - {consistency.IDLE_CELL}
-        worst = next((look for cell, look in LOOK_BY_CELL.items() if cell in met), DONE_LOOK)
-        cells.append((worst[0], worst[1]) if met else (" ", "t"))
-    return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(cells))
+    """Return the lanes of the check's clients as one line."""
+    columns = zip(*check.draw_lanes(axis.began, axis.step_s, axis.columns), strict=True)
+    return (("data".ljust(AXIS_WIDTH), "dim"), *merge_spans(map(_merge_cells, columns)))
+
+
+def _merge_cells(column: Sequence[str]) -> Span:
+    """Return the worst of the clients' cells. A refusal counts only if most had one: each move of a leader has some."""
+    cells = [cell for cell in column if cell != consistency.IDLE_CELL]
+    if not cells:
+        return (" ", "t")
+    if 2 * cells.count(consistency.FAILED_CELL) <= len(cells):
+        cells = [cell for cell in cells if cell != consistency.FAILED_CELL]
+    glyph, style, _ = next((look for cell, look in LOOK_BY_CELL.items() if cell in cells), DONE_LOOK)
+    return (glyph, style)
 
 
 def describe_check(check: CheckState) -> list[Line]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.fault import Injection, InjectionState, group_by_request
+from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_outcome import FaultOutcome, build_outcome
 from console.model.text import format_duration
 from console.model.view import FaultEntry, View
@@ -123,7 +123,7 @@ class Faults(Pane):
         return rows + [Row(each) for each in lines if is_match(self.filter_text, get_plain_text(each))]
 
     def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
-        what = line(("◆ ", "act"), (injection.kind, "act"), (f" {injection.place}", "strong"), "  ")
+        what = line(*_name_injection(injection), "  ")
         state = line((progress, _STATE_STYLES.get(injection.state, "dim")))
         if injection.state.stuck or injection.state.undone:
             note = injection.note or "needs attention: see chaos-console injections"
@@ -165,8 +165,8 @@ class Faults(Pane):
         if view.active:
             parts = [
                 line(
-                    (f"◆ {i.kind}", "act"),
-                    (f" {i.place} ", "strong"),
+                    *_name_injection(i),
+                    " ",
                     *(self._build_time_left(i) if _has_time_left(i) else line(progress)),
                 )
                 for i, progress in list_shown_injections(view)
@@ -176,6 +176,12 @@ class Faults(Pane):
             outcome = build_outcome(last, view)
             return [line(("last: ", "dim"), outcome.title), line(outcome.clients), self.build_status()]
         return [line(("nothing is injected", "dim")), self.build_status()]
+
+
+def _name_injection(injection: Injection) -> Line:
+    if injection.is_hidden:
+        return line((f"◆ {HIDDEN_TITLE}", "act"))
+    return line((f"◆ {injection.kind}", "act"), (f" {injection.place}", "strong"))
 
 
 def _has_time_left(injection: Injection) -> bool:
