@@ -434,7 +434,7 @@ class GuidedDemo:
     async def _revert_fault(self, part: ScriptChapter) -> None:
         results = await self._revert_all("the demo reverts it")
         if not results:
-            self._stage.show_caption("The fault has ended by itself, so nothing is left to revert.")
+            self._stage.show_caption("The fault has ended already, so nothing is left to revert.")
         for result in results:
             outcome = f"{result.outcome.value} in {result.seconds:.1f} s"
             self._stage.print_line(f"{result.kind} on {result.component}: {outcome}")

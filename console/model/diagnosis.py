@@ -152,7 +152,7 @@ class DiagnosisScore:
         onset = "" if self.onset_error_s is None else f" onset {self.onset_error_s:.1f} s off"
         return f"kind {kind}{format_answer_word(self.kind)} component {component}{onset}"
 
-    def describe(self) -> str:
+    def describe_outcome(self) -> str:
         """Return the injected fault, and whether the diagnosis has named it."""
         fault = f"{self.kind}{format_answer_word(self.kind)} on {self.component}"
         if not self.is_kind_correct:

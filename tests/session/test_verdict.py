@@ -46,7 +46,7 @@ def test_every_kind_can_be_said_right(kind: str) -> None:
 )
 def test_a_score_has_marks_for_reports_and_words_for_the_screen(diagnosis, kind, marks, words) -> None:
     score = score_diagnosis(diagnosis, build_revert(kind), 5.0)
-    assert (score.format_marks(), score.describe()) == (marks, words)
+    assert (score.format_marks(), score.describe_outcome()) == (marks, words)
 
 
 def build_injection(kind: str = "pause") -> Injection:

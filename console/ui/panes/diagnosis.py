@@ -260,7 +260,7 @@ class DiagnosisView(Pane):
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.score is not None:
             label = line(("injected", "head"))
-            rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe(), columns, "accent", label, LABEL_WIDTH)]
+            rows += [EMPTY_LINE, *_wrap_paragraph(run.score.describe_outcome(), columns, "accent", label, LABEL_WIDTH)]
         return [Row(r) for r in rows]
 
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
