@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from console.demo.tape.virtual_session import run_in_virtual_time
 from console.observe.clock import Clock
 from console.observe.pace import LEARNING_ANSWERS, Pace, QuestionQueue, Tempo
 
@@ -30,18 +31,21 @@ async def test_the_next_question_waits_for_the_answer_before_it() -> None:
     assert (under_way, most) == (0, 1)
 
 
-async def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -> None:
-    turns, order, now = QuestionQueue(), list[int](), asyncio.get_running_loop().time()
+def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -> None:
+    queue, asked_at_ms = QuestionQueue(), list[int]()
 
-    async def ask_question(late_ms: int) -> None:
-        turn = await turns.wait_for_turn(now + late_ms / 1000)
+    async def ask_question(start: float, late_ms: int) -> None:
+        turn = await queue.wait_for_turn(start + late_ms / 1000)
         assert turn is not None
-        assert asyncio.get_running_loop().time() >= now + late_ms / 1000
-        order.append(late_ms)
-        turns.end_turn(turn)
+        asked_at_ms.append(round(1000 * (asyncio.get_running_loop().time() - start)))
+        queue.end_turn(turn)
 
-    await asyncio.gather(*(ask_question(ms) for ms in (40, 20, 60, 5)))
-    assert order == [5, 20, 40, 60]
+    async def ask_all() -> None:
+        start = asyncio.get_running_loop().time()
+        await asyncio.gather(*(ask_question(start, late_ms) for late_ms in (40, 20, 60, 5)))
+
+    run_in_virtual_time(ask_all())
+    assert asked_at_ms == [5, 20, 40, 60]
 
 
 async def test_who_is_silent_or_gives_up_keeps_nobody_waiting() -> None:

@@ -11,10 +11,13 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from console.sim.physics.world import World
 from console.sim.server import SimServer
+from console.sim.wire.clock import SimClock
 
 from .wires import create_client, probe_port, split_url, wait_until
 
@@ -48,18 +51,20 @@ def test_many_live_beside_each_other(simulator: Callable[..., SimServer]) -> Non
     assert len({tuple(s.addresses.direct.values()) for s in servers}) == 4 or not servers[0].addresses.direct
 
 
-def test_time_runs_as_fast_as_told(simulator: Callable[..., SimServer]) -> None:
-    """Most of the time passes even on a slow machine, and `call` sees the present."""
-    server = simulator(speed=100.0, warmup=0.0)
-    began, start = time.monotonic(), server.call(lambda w: w.now)
-    time.sleep(0.3)
-    passed = server.call(lambda w: w.now) - start
-    assert 10 < passed <= 100 * (time.monotonic() - began) + 1
+def test_time_runs_as_fast_as_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    real_time = SimpleNamespace(monotonic=lambda: 50.0)
+    monkeypatch.setattr("console.sim.wire.clock.time", real_time)
+    world = World()
+    clock, start = SimClock(world, speed=100.0), world.now
+    real_time.monotonic = lambda: 50.03
+    assert clock.sync() - start == pytest.approx(3.0)
 
 
 def test_the_wall_clock_is_the_real_one_unless_told(simulator: Callable[..., SimServer]) -> None:
     """An epoch can be set for records that must not depend on the date."""
-    assert abs(simulator(speed=1.0).call(lambda w: w.kernel.get_wall_time()) - time.time()) < 5
+    before = time.time()
+    wall_time = simulator(speed=1.0, warmup=0.0).call(lambda w: w.kernel.get_wall_time())
+    assert before <= wall_time <= time.time()
     dated = simulator(speed=1.0, epoch=1_000_000_000.0)
     assert 0 <= dated.call(lambda w: w.kernel.get_wall_time()) - 1_000_000_000 < 60
     answer = create_client().get(next(iter(dated.addresses.pd.values())) + "/pd/api/v1/ping")
