@@ -19,9 +19,10 @@ from console.storage import StorageError
 from console.storage.database import open_database
 
 from .demo_run import DemoRun, store_demo_run
-from .guided_demo import GuidedDemo, start_stopped_lab
+from .guided_demo import GuidedDemo
 from .script import Script, find_script
 from .stage import DETECTION_TIMEOUT_S, PlayOptions
+from .stopped_instances import start_stopped_lab
 from .tape.virtual_session import PlayedDemo, play_demo
 
 ReportUnsaved = Callable[[Exception], None]

@@ -17,12 +17,10 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
-from console.model.platform import PlatformError
 from console.model.region_health import judge_regions
 from console.model.session_events import Noted
 from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
-from console.observe.instance_facts import ALLOW_LABEL
 from console.observe.supervised_source import run_meanwhile
 
 from . import captions
@@ -31,50 +29,10 @@ from .check_chapters import CheckChapters
 from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
+from .stopped_instances import list_stopped_instances, start_instances
 
 if TYPE_CHECKING:
-    from console.observe.instance_facts import InstanceFacts
     from console.session.live import Session
-
-CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
-
-
-async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
-    """Return the containers of the cluster that do not run and that the console may start."""
-    return [c for c in await _list_startable_instances(session) if not c.running]
-
-
-async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
-    actor = session.components.actor
-    if actor is None or actor.policy.read_only:
-        return []
-    try:
-        instances = await actor.lab.list_instances()
-    except PlatformError as error:
-        session.note(f"the lab cannot be read: {error}")
-        return []
-    return [c for c in instances if c.role in CLUSTER_ROLES and c.labels.get(ALLOW_LABEL, "").lower() == "true"]
-
-
-async def start_stopped_lab(session: Session) -> None:
-    """Start the lab if nothing of it runs. Somebody may have stopped a single container on purpose."""
-    instances = await _list_startable_instances(session)
-    if not any(c.running for c in instances):
-        await start_instances(session, instances)
-
-
-async def start_instances(session: Session, stopped: list[InstanceFacts]) -> None:
-    """Start these containers, PD first. A failure becomes a note of the session."""
-    actor = session.components.actor
-    if actor is None or not stopped:
-        return
-    session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")
-    try:
-        for instance in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
-            await actor.lab.find_control(instance.id).start(instance.id)
-    except PlatformError as error:
-        session.note(f"the lab could not be started: {error}")
-
 
 SETTLE_S = 10.0  # until the cluster is called unhealthy
 HEALTH_TIMEOUT_S = 90.0  # until the demo gives up
@@ -241,10 +199,8 @@ class GuidedDemo:
             self._stage.print_line(f"{names} does not run; with Docker, `{command}` starts it")
             return False
         else:
-            self._stage.next_step = f"starts {names}"
             self._stage.show_caption(f"The cluster is not whole: {names} does not run; space starts it.")
-            await self._stage.wait_for_presenter(part)
-            self._stage.next_step = ""
+            await self._stage.wait_for_presenter(part, next_step=f"starts {names}")
             await start_instances(self._session, stopped)
         return True
 
@@ -282,7 +238,7 @@ class GuidedDemo:
     async def _inject_fault(self, part: ScriptChapter) -> int | None:
         if not self._injected and not self._check.is_refused:
             await self._check.start_in_background()
-        await self._stage.wait_for_presenter(part)
+        await self._stage.wait_for_presenter(part, next_step="injects the fault")
         if not part.refused:
             self._stage.show_caption(f"Now: {self._describe_fault(part)}")
         self._session.hide_opinion(

@@ -48,7 +48,7 @@ class DemoStage:
         self._script = script
         self._options = options
         self.number = 0  # of the present chapter, from 0
-        self.next_step = ""  # what `space` does, if it is not the next chapter
+        self._next_step = ""  # what `space` does, if it is not the next chapter
         self._caption = ""
         self._aborted = self._going_back = self._skip = self._waiting = False
         self._continue = asyncio.Event()
@@ -95,7 +95,7 @@ class DemoStage:
     def _build_chapter(self) -> Chapter:
         parts = self._script.chapter
         part = parts[self.number]
-        following = self.next_step or (parts[self.number + 1].shown_title if self.number + 1 < len(parts) else "")
+        following = self._next_step or (parts[self.number + 1].shown_title if self.number + 1 < len(parts) else "")
         return Chapter(
             number=self.number + 1,
             total=len(parts),
@@ -110,18 +110,23 @@ class DemoStage:
 
     # -- waiting ----------------------------------------------------------------------------------------------------
 
-    async def wait_for_presenter(self, part: ScriptChapter) -> None:
-        """Wait until the presenter continues or goes back; in an automatic run wait for the time to read the
-        caption."""
+    async def wait_for_presenter(self, part: ScriptChapter, next_step: str = "") -> None:
+        """Wait until the presenter continues or goes back; in an automatic run, for the time to read the caption.
+
+        Args:
+            next_step: What `space` does, if it does not open the next chapter.
+        """
         if self._options.auto:
             await self._session.components.clock.sleep(part.read_s)
         else:
             self._continue.clear()
             self._waiting = True
+            self._next_step = next_step
             self.show_caption(self._caption)
             if not (self._aborted or self._going_back):
                 await self._continue.wait()
             self._waiting = False
+            self._next_step = ""
             self.show_caption(self._caption)
         self._raise_if_stopped()
 

@@ -1,0 +1,51 @@
+"""Finds the instances of a lab that do not run, and starts those that a demo needs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from console.model.component import SERVER_ROLES, Role
+from console.model.platform import PlatformError
+from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
+
+if TYPE_CHECKING:
+    from console.session.live import Session
+
+CLUSTER_ROLES = (*SERVER_ROLES, Role.LOAD)
+
+
+async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
+    """Return the containers of the cluster that do not run and that the console may start."""
+    return [c for c in await _list_startable_instances(session) if not c.running]
+
+
+async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
+    actor = session.components.actor
+    if actor is None or actor.policy.read_only:
+        return []
+    try:
+        instances = await actor.lab.list_instances()
+    except PlatformError as error:
+        session.note(f"the lab cannot be read: {error}")
+        return []
+    return [c for c in instances if c.role in CLUSTER_ROLES and c.labels.get(ALLOW_LABEL, "").lower() == "true"]
+
+
+async def start_stopped_lab(session: Session) -> None:
+    """Start the lab if nothing of it runs. Somebody may have stopped a single container on purpose."""
+    instances = await _list_startable_instances(session)
+    if not any(c.running for c in instances):
+        await start_instances(session, instances)
+
+
+async def start_instances(session: Session, stopped: list[InstanceFacts]) -> None:
+    """Start these containers, PD first. A failure becomes a note of the session."""
+    actor = session.components.actor
+    if actor is None or not stopped:
+        return
+    session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")
+    try:
+        for instance in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
+            await actor.lab.find_control(instance.id).start(instance.id)
+    except PlatformError as error:
+        session.note(f"the lab could not be started: {error}")
