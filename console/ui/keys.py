@@ -194,6 +194,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("copy", "c", "copy", "copy what is marked to the terminal's clipboard, and to a file", _W.DETAILS, show=58),
     Key("reload", "r", "reload", "load the data again", _W.DETAILS, show=94),
     Key("choose", "enter", "details", "peers, range and running operator of the selected region", _W.REGIONS, show=96),
+    Key("undo", "x", "revert", "revert the fault; of several, choose one on the dashboard", _W.REGIONS, show=98),
     Key("stop-check", "x", "stop", "end the check: read all its keys, then remove them", _W.CHECK, show=96, fault=True),
     Key("stale-reads", "S", "stale reads", "let followers answer from their own data, which fails the check; and back",
         _W.CHECK, show=95, fault=True),

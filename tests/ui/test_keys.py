@@ -28,6 +28,7 @@ from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail
 from console.ui.screens.experiments import RunScreen
 from console.ui.screens.incidents import IncidentList
+from console.ui.screens.regions import RegionsScreen
 from console.ui.screens.search import FoundList
 from console.ui.screens.timeline import EventList
 from console.ui.widgets.listing import Listing
@@ -39,7 +40,7 @@ OWNERS = {
     Where.SCREEN: (Dashboard, DetailsScreen),
     Where.DASHBOARD: (Dashboard,),
     Where.FAILED: (Dashboard,),
-    Where.REGIONS: (Listing,),
+    Where.REGIONS: (Listing, RegionsScreen),
     Where.RUN: (RunScreen,),
     Where.LIST: (Listing,),
     Where.TOPOLOGY: (Topology,),

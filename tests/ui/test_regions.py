@@ -110,3 +110,12 @@ def test_logs_takes_a_component_and_leaves_questions_to_the_advisor() -> None:
         command = parse_command(text, view)
         assert isinstance(command, Command)
         assert command.verb == "ask"
+
+
+async def test_the_regions_name_the_fault_and_x_reverts_it() -> None:
+    async with open_app(view=fakes.build_detected()) as d:
+        await d.press("r")
+        assert "◆ kill tikv1" in d.read_text("#regions")
+        await d.press("x")
+        assert d.session.list_calls("revert") == [("inj-7",)]
+        assert isinstance(d.app.screen, RegionsScreen)

@@ -54,7 +54,8 @@ _SERIES_WORDS = {
 _BRIEF_WORDS = {
     "seen in": "seen",
     "clients stalled": "stalled",
-    "clients felt nothing": "not felt",
+    "clients kept their speed": "full speed",
+    "clients slowed": "slowed",
     "own reads": "reads",
 }
 KIND_WIDTH = 18
@@ -123,7 +124,7 @@ class Faults(Pane):
         return rows + [Row(each) for each in lines if is_match(self.filter_text, get_plain_text(each))]
 
     def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
-        what = line(*_name_injection(injection), "  ")
+        what = line(*name_injection(injection), "  ")
         state = line((progress, _STATE_STYLES.get(injection.state, "dim")))
         if injection.state.stuck or injection.state.undone:
             note = injection.note or "needs attention: see chaos-console injections"
@@ -150,10 +151,7 @@ class Faults(Pane):
         return line(("f", "key"), (" injects", "dim"), (f" one of {usable} kinds" if is_checked else "", "dim"))
 
     def build_footer(self) -> Line:
-        if not self.view.active or self.view.read_only:
-            return EMPTY_LINE
-        is_one = len(list_shown_injections(self.view)) == 1
-        return line(("x", "key"), (" reverts it" if is_one else " reverts the selected one", "dim"))
+        return build_revert_hint(self.view)
 
     def build_collapsed_lines(self) -> list[Line]:
         if self.view.disarmed and not self.view.active:
@@ -165,7 +163,7 @@ class Faults(Pane):
         if view.active:
             parts = [
                 line(
-                    *_name_injection(i),
+                    *name_injection(i),
                     " ",
                     *(self._build_time_left(i) if _has_time_left(i) else line(progress)),
                 )
@@ -178,7 +176,16 @@ class Faults(Pane):
         return [line(("nothing is injected", "dim")), self.build_status()]
 
 
-def _name_injection(injection: Injection) -> Line:
+def build_revert_hint(view: View) -> Line:
+    """Return the key that reverts a fault, while there is one that it would revert."""
+    if view.read_only or all(injection.state is InjectionState.REVERTING for injection in view.active):
+        return EMPTY_LINE
+    is_one = len(list_shown_injections(view)) == 1
+    return line(("x", "key"), (" reverts it" if is_one else " reverts the selected one", "dim"))
+
+
+def name_injection(injection: Injection) -> Line:
+    """Return the mark, the kind and the place of an injection."""
     if injection.is_hidden:
         return line((f"◆ {HIDDEN_TITLE}", "act"))
     return line((f"◆ {injection.kind}", "act"), (f" {injection.place}", "strong"))

@@ -26,6 +26,7 @@ from console.tikv.region_answers import format_key
 from console.ui.formatting import format_age, format_count
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
+from console.ui.panes.faults import list_shown_injections, name_injection
 from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar, join_parts, line, pad, wrap
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
@@ -89,7 +90,8 @@ class RegionTable(Listing):
             parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in troubles]
         else:
             parts += [line((f"{n:,} {check}", "warn")) for check, n in cluster.regions.counts.items() if n]
-        return join_parts(parts, self.body_width - 14)
+        faults = [name_injection(injection) for injection, _ in list_shown_injections(self.view)]
+        return join_parts([*parts, *faults], self.body_width - 14)
 
     def build_footer(self) -> Line:
         if error := self.view.cluster.region_list.error:

@@ -6,7 +6,9 @@ from textual import on
 from textual.app import ComposeResult
 
 from console.model.view import View
-from console.ui.keys import Where, build_bindings
+from console.ui.keys import Key, Where, build_bindings
+from console.ui.messages import RevertRequested
+from console.ui.panes.faults import build_revert_hint, list_shown_injections
 from console.ui.panes.regions import RegionTable, RegionText
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.themes import find_style_sheets
@@ -22,7 +24,12 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     """The screen for `r`. PD is asked for its regions only while this is the current screen."""
 
     CSS_PATH = find_style_sheets("regions")
-    BINDINGS = [*build_bindings(Where.DEMO), *build_bindings(Where.REPLAY), *build_bindings(Where.SCREEN)]
+    BINDINGS = [
+        *build_bindings(Where.REGIONS),
+        *build_bindings(Where.DEMO),
+        *build_bindings(Where.REPLAY),
+        *build_bindings(Where.SCREEN),
+    ]
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,6 +55,8 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
         super().watch_view(old, new)
         self._set_watching(self.is_current)  # the session may be newer than the screen
         self.call_after_refresh(self._show_selected)
+        if old.active != new.active:
+            self.refresh_chrome()
 
     def on_screen_resume(self) -> None:
         self._set_watching(True)
@@ -79,6 +88,21 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     def _toggle_text(self) -> None:
         self._show_selected()
         self._show_text(not self._text.display)
+
+    def footer_keys(self) -> list[tuple[Key, bool]]:
+        """Return the keys that have something to act on."""
+        has_fault = bool(build_revert_hint(self.view))
+        return [(key, works) for key, works in super().footer_keys() if has_fault or key.id != "undo"]
+
+    def action_undo(self) -> None:
+        """Revert the only fault. Of several, the operator chooses one on the dashboard."""
+        if len(shown := list_shown_injections(self.view)) == 1:
+            self.post_message(RevertRequested(shown[0][0].id))
+        elif shown:
+            self.close()
+            self.console.show_notice("several faults are live: x goes to their list", "info")
+        else:
+            self.console.show_notice("nothing is injected", "info")
 
     def go_back(self) -> None:
         """Close the text about a region first, then go back as on every screen."""
