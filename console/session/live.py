@@ -214,9 +214,9 @@ class Session:
             self.sources.follow_regions(self.components.pipeline.cluster, is_eventful=is_eventful)
 
     def _update_timer(self) -> None:
-        self.timing.update(
-            self._list_shown_injections(), self.judged, self.diagnoser.run, self.components.pipeline.cluster
-        )
+        injections = self._list_shown_injections()
+        self.timeline.add_begun_injections(injections)
+        self.timing.update(injections, self.judged, self.diagnoser.run, self.components.pipeline.cluster)
 
     def _list_shown_injections(self) -> tuple[Injection, ...]:
         actor = self.components.actor

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from console.boundary.shapes import read_mapping
 from console.model.client_course import Loss, trace_clients
-from console.model.cluster import Cluster, EngineEvent
+from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import LAST_WORDS_KIND
 from console.model.failure_words import describe_failure
-from console.model.fault import HIDDEN_TITLE, Outcome
+from console.model.fault import HIDDEN_TITLE, Injection, Outcome
 from console.model.incident import Incident, Vantage
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
 from console.model.private_text import hide_private
@@ -35,6 +35,7 @@ MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
 SAME_EVENT_S = 5.0  # reports on one component that lie so close together are of one event
+_REPEATED_ACTIONS = ("start", "connect", "disconnect")  # the engine may report one event several times
 # The engine's `stop` and `restart` only follow its `die` and `start`.
 WORDING_BY_ACTION = {
     "die": ("exited", "bad"),
@@ -67,6 +68,8 @@ class Timeline:
         self._loss: Loss | None = None  # that clients suffer now
         self._clients_t = 0.0  # of the latest count of what clients got
         self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
+        self._injection_lines: dict[str, TimelineEvent] = {}  # by injection
+        self._client_sign: TimelineEvent | None = None  # the latest line that opened an incident by what clients got
 
     @property
     def events(self) -> tuple[TimelineEvent, ...]:
@@ -128,22 +131,21 @@ class Timeline:
             return
         if event.action == "kill" and event.signal_name in ("9", "KILL"):
             return  # the exit follows at once
-        if event.action == "start" and self._last_actions.get(event.service) == "start":
+        if event.action in _REPEATED_ACTIONS and self._last_actions.get(event.service) == event.action:
             return
         self._last_actions[event.service] = event.action
         if wording[1] != "good":
             self._engine_warnings[event.service] = event.t
-            self._remove_first_sign(event)
+            self._remove_line(self._first_signs.pop(event.service, None), event.t)
         text = wording[0].format(signal=event.signal or "?")
         code = "" if event.exit_code is None else f" with code {event.exit_code}"
         where = f" on {instance.host}" if instance is not None and instance.host else ""
         self.add_event(event.t, source, f"{event.service} {text}{code}{where}", wording[1])
 
-    def _remove_first_sign(self, event: EngineEvent) -> None:
-        """Remove the line of a vantage point that was faster than the engine, whose line says more."""
-        sign = self._first_signs.pop(event.service, None)
-        if sign is not None and abs(event.t - sign.t) <= SAME_EVENT_S and sign in self._events:
-            self._events.remove(sign)
+    def _remove_line(self, earlier: TimelineEvent | None, t: float) -> None:
+        """Remove an earlier line if it is of the same event as a new line at `t`, which says more."""
+        if earlier is not None and abs(t - earlier.t) <= SAME_EVENT_S and earlier in self._events:
+            self._events.remove(earlier)
 
     def _add_client_changes(self, t: float, cluster: Cluster, incidents: Sequence[Incident]) -> None:
         """Add that clients slow down, stall or are served again, by the same course as the chart."""
@@ -158,6 +160,7 @@ class Timeline:
         loss = self._loss = course.present_loss
         if loss is not None and loss.stall.has_happened:
             if before is None or not before.stall.has_happened:
+                self._remove_line(self._client_sign, t)
                 self.add_event(t, "clients", f"{who} stall", "bad")
         elif loss is not None:
             if before is None and not loss.stall.present_s:
@@ -209,15 +212,24 @@ class Timeline:
             case _:
                 return
 
+    def add_begun_injections(self, injections: Iterable[Injection]) -> None:
+        """Add each injection once it has begun: one such as a crash loop is complete only after many seconds."""
+        for injection in injections:
+            if injection.called is not None and injection.id not in self._injection_lines:
+                text = _describe_injection(injection)
+                self._injection_lines[injection.id] = self.add_event(injection.called, "operator", text, "act")
+
     def _add_injection(self, event: Injected) -> None:
-        if event.injection.state.live:
-            self._faulty[event.injection.id] = {target.service for target in event.shown.targets}
-        seconds = event.injection.expires_wall - event.injection.began_wall
-        where = f" (host {event.shown.host})" if event.shown.host else ""
-        text = HIDDEN_TITLE if event.shown.is_hidden else f"{event.shown.kind} on {event.shown.place}{where}"
-        if event.injection.state.live:
-            text += f" for at most {seconds:.0f} s"
-        self.add_event(event.began, "operator", f"{text}, by another process" if event.elsewhere else text, "act")
+        """Add a complete injection, in place of the line about its beginning."""
+        injection = event.injection
+        text = _describe_injection(event.shown)
+        if injection.state.live:
+            self._faulty[injection.id] = {target.service for target in event.shown.targets}
+            text += f" for at most {injection.expires_wall - injection.began_wall:.0f} s"
+        if event.elsewhere:
+            text += ", by another process"
+        self._remove_line(self._injection_lines.get(injection.id), event.began)
+        self._injection_lines[injection.id] = self.add_event(event.began, "operator", text, "act")
 
     def _add_incident(self, t: float, incident: Incident) -> None:
         """Add the first sign of an incident, the cluster's response, and its end."""
@@ -243,6 +255,8 @@ class Timeline:
         if not is_reported and first.seen != incident.find_pd_notice():
             t = max(first.seen, incident.opened)
             self._first_signs[component] = self.add_event(t, "detected", first.text, "bad")
+            if first.vantage is Vantage.WORKLOAD:
+                self._client_sign = self._first_signs[component]
 
     def _add_response(self, incident: Incident) -> None:
         """Add that PD has noticed an incident, and that leaders have moved."""
@@ -268,3 +282,10 @@ class Timeline:
         else:
             verb = "have" if "," in incident.component else "has"
             self.add_event(t, "console", f"{incident.component} {verb} recovered", "good")
+
+
+def _describe_injection(shown: Injection) -> str:
+    if shown.is_hidden:
+        return HIDDEN_TITLE
+    where = f" (host {shown.host})" if shown.host else ""
+    return f"{shown.kind} on {shown.place}{where}"

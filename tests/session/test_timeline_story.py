@@ -15,3 +15,11 @@ def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> N
     assert told[:2] == ["tikv1 exited with code 137", "clients stall"]
     assert sorted(text.split()[0] for text in told[2:]) == ["PD", "clients", "tikv1's"], told
     assert max(map(len, told)) <= 46, "the room beside pane 3 at 120 columns"
+
+
+@pytest.mark.thorough
+def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> None:
+    views = play(4, "crash-loop tikv1", 30)
+    for view in (view for view in views if view.timer is not None):
+        assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
+    assert any("for at most" in event.text for event in views[-1].timeline)
