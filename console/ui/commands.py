@@ -15,6 +15,7 @@ from console.model.quantity import parse_quantity
 from console.model.text import find_nearest
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View
+from console.model.vocabulary import FaultWord
 from console.tikv.names import is_open_selector
 from console.ui.overlays.inject import list_targets
 
@@ -180,6 +181,8 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
     params: dict[str, float] = {}
     for option in options:
         name, equals, value = option.partition("=") if "=" in option else ("duration", "", option)
+        if fault.kind == FaultWord.CUT_BETWEEN and option in valid_targets:
+            return Problem(f"{kind} takes its two sides as one word: {target}~{option}")
         if name not in units:
             names = ", ".join(p.name for p in fault.params) or "none"
             return Problem(f"{kind} has no parameter {name}; it has {names}")

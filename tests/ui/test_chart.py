@@ -10,9 +10,11 @@ from hypothesis import strategies as st
 
 from console.model.client_course import trace_clients
 from console.model.cluster import Cluster, Interval, Workload
+from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.incident import Incident
+from console.ui.panes.check_line import draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
-from console.ui.widgets.chart import AXIS_WIDTH, draw_chart, draw_latencies, fill_columns, fit_time_axis
+from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis, draw_chart, draw_latencies, fill_columns, fit_time_axis
 
 WIDTH = 100
 
@@ -46,7 +48,7 @@ def test_a_stall_is_filled_and_has_its_length_on_it() -> None:
 
 def test_a_catch_up_is_cut_off_at_the_top() -> None:
     _, *area, _ = draw_rows([3_000.0] * 70 + [0.0] * 20 + [10_000.0] * 10)
-    assert area[0] == "  3k ┤" + "█" * 70 + "░" * 20 + "↑" * 10
+    assert area[0] == "  3k ┤" + "█" * 70 + "░" * 20 + "↑catch-up↑"
 
 
 def test_a_long_fault_does_not_become_the_usual_rate() -> None:
@@ -122,3 +124,10 @@ def test_no_label_of_a_loss_overprints_another() -> None:
     labels = re.findall(r"[a-z][a-z0-9 ]*", "\n".join(rows[:-1]))
     assert labels
     assert {label.strip() for label in labels} == {"stalled 2 s"}
+
+
+@pytest.mark.parametrize(("cells", "glyph"), [("rwx", "▪"), ("rxx", "x"), ("x  ", "x"), ("r-x", "─"), ("rr?", "?")])
+def test_the_data_line_shows_a_refusal_only_where_most_clients_had_one(cells: str, glyph: str) -> None:
+    tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
+    drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(0.0, 1.0, 1))
+    assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from console.ui.commands import Command, Problem, find_common_start, parse_command, suggest_completions
@@ -57,6 +59,14 @@ def test_problems_are_one_sentence(text: str, says: str) -> None:
     assert isinstance(found, Problem)
     assert says in found.reason
     assert "\n" not in found.reason
+
+
+def test_two_sides_of_a_cut_in_two_words_are_told_their_form() -> None:
+    entry = SAMPLE_VIEW.faults[0]
+    view = replace(SAMPLE_VIEW, faults=(replace(entry, fault=replace(entry.fault, kind="cut-between")),))
+    assert parse_command("inject cut-between tikv0 tikv1", view) == Problem(
+        "cut-between takes its two sides as one word: tikv0~tikv1"
+    )
 
 
 def test_every_verb_parses_with_what_its_usage_says() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from console.model.client_account import MIN_NORMAL_SHARE
 from console.model.client_course import ClientCourse, Loss
@@ -18,6 +19,7 @@ MARK_STYLES = {"fault": "act", "detected": "warn", "reverted": "info", "recovere
 MARK_GLYPHS = {"fault": "◆", "detected": "▲", "reverted": "●", "recovered": "●"}
 LOSS_CELL: Span = ("░", "area-zero")
 CATCH_UP_CELL: Span = ("↑", "area-peak")
+CATCH_UP_LABEL = "catch-up"
 LABEL_STYLE = "chip-bad"
 _BLANK: Span = (" ", "t")
 MIN_WORD_ROWS = 6  # in a lower chart the marks stand on the axis, without their words
@@ -148,6 +150,7 @@ def draw_chart(course: ClientCourse, marks: Marks, axis: TimeAxis, rows: int) ->
             canvas[0][column] = CATCH_UP_CELL
     for loss in course.losses:
         _fill_loss(canvas, _find_columns(loss, axis))
+    canvas[0] = _label_catch_ups(canvas[0])
     for loss in reversed(course.losses):  # where room is short, the latest loss has its label
         _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is course.present_loss)
     lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
@@ -210,6 +213,19 @@ def _fill_loss(canvas: list[list[Span]], columns: range) -> None:
         for row in canvas:
             if row[column] == _BLANK:
                 row[column] = LOSS_CELL
+
+
+def _label_catch_ups(top_row: Sequence[Span]) -> list[Span]:
+    """Return the top row of the chart with a word in each run of arrows that has room for it."""
+    labelled = list[Span]()
+    for cell, group in groupby(top_row):
+        width = len(list(group))
+        if cell == CATCH_UP_CELL and width > len(CATCH_UP_LABEL):
+            glyph, style = cell
+            labelled += [(character, style) for character in CATCH_UP_LABEL.center(width, glyph)]
+        else:
+            labelled += [cell] * width
+    return labelled
 
 
 def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_present: bool) -> None:
