@@ -273,7 +273,7 @@ def _print_card(view: View) -> None:
 
     card = ClosingCard(view)
     if card.has_content:
-        click.echo(f"\n{card.format_text()}")
+        click.echo(f"\n{card.format_text(shutil.get_terminal_size().columns)}")
 
 
 def _report_unsaved(error: Exception) -> None:

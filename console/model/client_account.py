@@ -2,8 +2,8 @@
 
 A client that counts its own operations is the best source. The console's own reads come next: they know which regions
 serve, and how long a read waits. The servers' counters come last. They are means over five seconds or more, and cannot
-know how long a client waits, so they never show that clients felt nothing, nor the worst that they felt. They can only
-show a stall that the reads have missed, wholly or in part.
+know how long a client waits, so they never show that clients kept their speed, nor the worst that they felt. They can
+only show a stall that the reads have missed, wholly or in part.
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ class ClientAccount:
         if load is not None and load.is_by_client and load.usual and load.intervals >= RECENT_INTERVALS:
             if load.lowest < MIN_NORMAL_SHARE * load.usual:
                 return f"clients slowed by {100 * (1 - load.lowest / load.usual):.0f} %"
-            return f"clients {load.waits.summarize() or 'felt nothing'}"
+            return f"clients {load.waits.summarize() or 'kept their speed'}"
         if reads is not None and reads.is_whole:
             return f"own reads {reads.waits.summarize() or 'did not stall'}"
         return "clients not measured"

@@ -10,6 +10,8 @@ from .view import Timer, View
 UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
 NOT_NAMED = "not named"
 NOT_INJECTED = "not injected here"
+REVERTED_FIRST = "reverted before PD noticed"
+OVER_FIRST = "over before PD noticed"  # of a fault that ends by itself
 DURING_ANOTHER = "during another fault"
 
 
@@ -33,14 +35,14 @@ class FaultOutcome:
             return "there before the session"
         if not self.is_injected:
             return NOT_INJECTED
-        if self.is_unnamed:
-            return NOT_NAMED
-        return "not seen" if self.detected_s is None else f"seen in {self.detected_s:.1f} s"
+        if self.detected_s is None:
+            return "not seen"
+        seen = f"seen in {self.detected_s:.1f} s"
+        return f"{seen}, {NOT_NAMED}" if self.is_unnamed else seen
 
 
 def build_outcome(timer: Timer, view: View) -> FaultOutcome:
     """Return the outcome of a timer's fault; of one that still runs, as far as it is known."""
-    account = timer.clients or build_account(view.cluster, timer.zero, None)
     diagnosis = view.verdicts.get(timer.incident)
     title = timer.title
     if not timer.injection and diagnosis is not None and title.startswith(UNANNOUNCED_PREFIX):
@@ -50,9 +52,16 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
         title=title,
         detected_s=None if timer.detected is None or not is_timed else max(0.0, timer.detected - timer.zero),
         pd_noticed_s=None if timer.pd_noticed is None or not is_timed else max(0.0, timer.pd_noticed - timer.zero),
-        clients=DURING_ANOTHER if timer.is_felt_elsewhere else account.summarize(is_final=not timer.running),
+        clients=_summarize_clients(timer, view),
         is_injected=bool(timer.injection),
-        is_in_force=timer.running and timer.reverted is None,
+        is_in_force=timer.running and timer.ended is None,
         began_before_session=timer.before,
         is_unnamed=timer.is_unnamed and timer.detected is not None and not timer.before,
     )
+
+
+def _summarize_clients(timer: Timer, view: View) -> str:
+    if timer.is_felt_elsewhere:
+        return DURING_ANOTHER
+    account = timer.clients or build_account(view.cluster, timer.zero, None)
+    return account.summarize(is_final=not timer.running)

@@ -177,8 +177,10 @@ def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[Open
     if loss is not None and loss.stall.present_s:
         return State(Harm.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
     began = min((cause.incident.began for cause in causes), default=None)
-    if loss is not None or (began is not None and build_account(cluster, began, None).is_slowed):
+    if loss is not None:
         return State(Harm.SLOWED, f"{who} slowed")
+    if began is not None and build_account(cluster, began, None).is_slowed:
+        return State(Harm.SLOWED, f"{who} wait longer")  # at the usual rate
     return None
 
 

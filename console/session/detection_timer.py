@@ -87,7 +87,9 @@ class DetectionTiming:
                     replace(timer, title=UNANNOUNCED_PREFIX + incident.component), each
                 )
         for key in timers.keys() - final.keys():
-            timers[key] = _add_outcome(_add_diagnosis(timers[key], diagnosis, cluster.t), cluster)
+            timer = _add_diagnosis(timers[key], diagnosis, cluster.t)
+            timer = _add_client_lane(timer, known.get(key), cluster)
+            timers[key] = _add_outcome(timer, cluster)
         elsewhere = {each.incident.id for each in judged if each.is_felt_elsewhere}
         faults = [timer for timer in timers.values() if timer.injection]
         for key in timers.keys() - final.keys():
@@ -221,6 +223,20 @@ def _add_diagnosis(timer: Timer, run: DiagnosisRun | None, now: float) -> Timer:
     return (
         replace(timer, diagnosed=timer.diagnosed or now) if timer.running and timer.incident != run.incident else timer
     )
+
+
+def _add_client_lane(timer: Timer, earlier: Timer | None, cluster: Cluster) -> Timer:
+    """Return the timer with the time at which the screen first said that clients suffer: a detector may take longer."""
+    if timer.detected is None:
+        return timer
+    lanes = dict(timer.lanes)
+    times = [lanes[Vantage.WORKLOAD]]
+    if earlier is not None and earlier.incident == timer.incident:
+        times.append(dict(earlier.lanes).get(Vantage.WORKLOAD))
+    if timer.ended is None and not any(times) and build_account(cluster, timer.zero, None).is_slowed:
+        times.append(cluster.t)
+    lanes[Vantage.WORKLOAD] = min((t for t in times if t is not None), default=None)
+    return replace(timer, lanes=tuple(lanes.items()))
 
 
 def _add_outcome(timer: Timer, cluster: Cluster) -> Timer:

@@ -25,7 +25,7 @@ from console.model.component_health import list_components
 from console.model.consistency import CheckState, format_judgement
 from console.model.crash import SILENT_END
 from console.model.data_folder import make_private_folder, refuse_link
-from console.model.fault_outcome import NOT_NAMED, FaultOutcome, build_outcome
+from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.private_text import hide_private
 from console.model.story import build_story
 from console.model.text import (
@@ -50,12 +50,13 @@ CARD_COLUMNS = 100
 CHART_ROWS = 9
 MIN_CHART_ROWS = 4
 MAX_CHART_ROWS = 18
-LABEL_WIDTH = 9
+LABEL_WIDTH = 11
 COLUMN_GAP = 2
 MAX_OUTCOMES = 40  # the latest ones
 MAX_TEXT_LENGTH = 300
 _FAULT_TITLES = ("fault", "lasted", "seen after", "PD noticed", "clients meanwhile")
 _INCIDENT_TITLES = ("incident without an injection", "clients meanwhile")
+_BRIEF_CELLS = {REVERTED_FIRST: "reverted first", OVER_FIRST: "over first"}
 _PLAIN_NAME_PATTERN = re.compile(r"(tikv|pd|tidb|tiflash|ticdc|tiproxy|store|ycsb|load)-?\d{0,4}")
 
 
@@ -91,9 +92,9 @@ class ClosingCard:
         stores = pluralize(len(list_components(view.cluster, Role.STORE)), "store")
         return f"Chaos Console: {pluralize(self._fault_count, 'fault')} on {origin} TiKV cluster of {stores}"
 
-    def format_text(self) -> str:
-        """Return the card for a terminal, without the chart."""
-        rows = (get_plain_text(row).rstrip() for row in self._draw_words(CARD_COLUMNS))
+    def format_text(self, columns: int = CARD_COLUMNS) -> str:
+        """Return the card for a terminal of this width, without the chart."""
+        rows = (get_plain_text(row).rstrip() for row in self._draw_words(min(columns, CARD_COLUMNS)))
         return "\n".join([self.title, "", *rows])
 
     def format_markdown(self, picture: str) -> str:
@@ -178,7 +179,7 @@ class ClosingCard:
             n for n, timer in self._faults.items() if not any(_is_partly_checked(check, timer) for check in checks)
         ]
         if checks and unchecked:
-            facts.append(("data", f"not checked during {self._name_faults(unchecked)}"))
+            facts.append(("unchecked", self._name_faults(unchecked)))
         return facts or [("data", "not checked")]
 
     def _list_checks(self) -> list[CheckState]:
@@ -233,10 +234,9 @@ class ClosingCard:
 
 
 def _describe_detection(outcome: FaultOutcome) -> str:
-    if outcome.is_unnamed:
-        return NOT_NAMED
     if outcome.detected_s is not None:
-        return format_seconds(outcome.detected_s)
+        seen = format_seconds(outcome.detected_s)
+        return f"{seen}, {NOT_NAMED}" if outcome.is_unnamed else seen
     if outcome.began_before_session:
         return "—"
     return "not yet" if outcome.is_in_force else "not seen"
@@ -251,7 +251,7 @@ def _describe_notice(outcome: FaultOutcome, timer: Timer) -> str:
         return "PD cannot see it"
     if outcome.is_in_force:
         return "not yet"
-    return "over before PD noticed" if timer.reverted is None else "reverted before PD noticed"
+    return OVER_FIRST if timer.reverted is None else REVERTED_FIRST
 
 
 def _describe_clients(outcome: FaultOutcome) -> str:
@@ -280,10 +280,17 @@ def _is_wholly_checked(check: CheckState, timer: Timer) -> bool:
     return began <= timer.zero and (check.is_running or (timer.ended is not None and timer.ended <= ended))
 
 
+def _measure_columns(table: Table) -> list[int]:
+    return [max(map(count_cells, column)) for column in zip(table.titles, *table.rows, strict=True)]
+
+
 def _draw_table(table: Table, columns: int) -> list[Line]:
-    """Draw a table. Where it is too wide, the widest columns are narrowed, and their cells take several lines."""
-    widths = [max(map(count_cells, column)) for column in zip(table.titles, *table.rows, strict=True)]
-    while sum(widths) + COLUMN_GAP * (len(widths) - 1) > columns and max(widths) > 1:
+    """Draw a table. One that is too wide takes brief words; then the cells of its widest columns take several lines."""
+    room = columns - COLUMN_GAP * (len(table.titles) - 1)
+    if sum(_measure_columns(table)) > room:
+        table = Table(table.titles, [tuple(_BRIEF_CELLS.get(cell, cell) for cell in row) for row in table.rows])
+    widths = _measure_columns(table)
+    while sum(widths) > room and max(widths) > 1:
         widths[widths.index(max(widths))] -= 1
     lines = list[Line]()
     for row in (table.titles, *table.rows):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import sys
 import threading
 from collections.abc import Sequence
@@ -87,7 +88,9 @@ class Shutdown:
         from .closing_card import ClosingCard
 
         card = None if self.session is None else ClosingCard(self.session.view())
-        return card.format_text() if card is not None and card.has_content else ""
+        if card is None or not card.has_content:
+            return ""
+        return card.format_text(shutil.get_terminal_size().columns)
 
     def force_exit(self) -> None:
         """Exit even if a thread hangs: the session is closed at this point, so only the terminal can be stuck."""

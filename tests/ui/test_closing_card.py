@@ -32,7 +32,7 @@ def test_the_card_has_each_fault_with_what_was_measured() -> None:
     assert rows[3].startswith("1 kill tikv1 22 s 0.1 s ")
     assert rows[3].endswith(f"stalled {stalled_s:.0f} s")
     assert rows[4].startswith("2 pause pd0 ")
-    assert rows[4].endswith("felt nothing")
+    assert rows[4].endswith("kept their speed")
     assert rows[-3].endswith("no violation")
     assert rows[-2] == "checked throughout faults 1 and 2, with reads from leaders"
 
@@ -62,7 +62,7 @@ def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
     assert "checked throughout fault 1 and during a part of fault 2, with reads from leaders" in rows
     assert any(row.startswith("checked throughout fault 6, with stale reads from followers") for row in rows)
-    assert "data not checked during faults 3 to 5" in rows
+    assert "unchecked faults 3 to 5" in rows
 
 
 def test_a_short_fault_was_reverted_before_pd_noticed_and_an_incident_is_no_fault() -> None:
@@ -78,13 +78,19 @@ def test_a_stall_that_goes_on_is_not_called_its_length() -> None:
     assert "s or more" in ClosingCard(during).format_text()
 
 
-def test_a_fault_that_was_not_named_is_not_counted_as_seen() -> None:
+def test_the_card_of_ten_faults_fits_a_narrow_terminal() -> None:
+    text = ClosingCard(replace(fakes.build_view(), timers=tuple(map(build_fault, range(10, 210, 20))))).format_text(80)
+    assert max(map(len, text.splitlines())) <= 80
+    assert text.count("reverted first") == 10
+
+
+def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     pipeline = end_server("tikv1", 137)
     timing = DetectionTiming()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
     timing.update([injection], pipeline.judged, None, pipeline.cluster)
     row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
-    assert "not named" in row
+    assert " s, not named" in row
 
 
 def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
@@ -92,7 +98,7 @@ def test_a_session_in_which_nothing_happened_leaves_no_card() -> None:
 
 
 def test_without_a_check_the_card_says_nothing_of_the_data() -> None:
-    assert "data     not checked" in ClosingCard(fakes.build_explained()).format_text()
+    assert "data       not checked" in ClosingCard(fakes.build_explained()).format_text()
 
 
 async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:

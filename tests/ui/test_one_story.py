@@ -82,11 +82,13 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert not re.search(r"tikv\d|pd\d", story)
         assert "seen: " not in timer
         return
+    if "CLIENTS WAIT LONGER" in header and timer.count("to detect") == 1 and "in effect" in faults:
+        assert not re.search(r"clients [╌ ]*not yet", timer)
     if "RECOVERING" in header:
         assert "No incident" not in story
     if "STALLED" in header or "MAJORITY LOST" in header:
         assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
-    if "SLOWED" in header or " LOST" in header:
+    if re.search("SLOWED|WAIT LONGER| LOST", header):
         assert " info " not in diagnosis.splitlines()[0]
     if (rate := re.search(r"clients: ([\d,]+) ops/s, slowed", topology)) is not None:
         assert f" {rate[1]} of the usual" in throughput
@@ -97,7 +99,7 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert abs(stalled_s - told_s) <= 1
     if stalled_s is not None:
         assert throughput.splitlines()[2].rstrip("│ ").endswith("░"), "the chart ends in its loss"
-        assert "feel nothing" not in story
+        assert "keep their speed" not in story
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
         assert "of the usual" not in throughput
@@ -140,9 +142,9 @@ def check_outcomes(view: View) -> None:
     for timer in (each for each in view.timers if not each.running and each.incident in view.verdicts):
         clients = build_outcome(timer, view).clients
         narrative = view.verdicts[timer.incident].narrative
-        if "Clients felt nothing" in narrative and len(view.timers) == 1:
-            assert clients == "clients felt nothing"
-        if clients == "clients felt nothing":
+        if "Clients kept their speed" in narrative and len(view.timers) == 1:
+            assert clients == "clients kept their speed"
+        if clients == "clients kept their speed":
             assert not re.search("Clients (stalled|were slowed|got)", narrative)
 
 

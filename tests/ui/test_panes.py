@@ -145,7 +145,7 @@ async def test_a_stopped_timer_says_who_never_saw_it() -> None:
     assert "never" in text
     assert "40.0 s" in text
     assert compare_with_pd(timer)[0] == "PD did not notice it"
-    assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5))[0] == "reverted before PD noticed"
+    assert compare_with_pd(replace(timer, reverted=FAULT_AT + 5, ended=FAULT_AT + 5))[0] == "reverted before PD noticed"
 
 
 def test_the_large_figure_is_the_time_to_detect_and_stops_there() -> None:

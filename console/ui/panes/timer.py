@@ -10,7 +10,7 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from console.model.cluster import name_vantage
-from console.model.fault_outcome import NOT_INJECTED
+from console.model.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.incident import Vantage
 from console.model.story import build_story
 from console.model.text import format_duration
@@ -97,8 +97,8 @@ def compare_with_pd(timer: Timer) -> Span:
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
     if not timer.pd_sees:
         return ("PD does not see this kind", "dim")
-    if timer.reverted is not None:
-        return ("reverted before PD noticed", "dim")
+    if timer.ended is not None:
+        return (OVER_FIRST if timer.reverted is None else REVERTED_FIRST, "dim")
     return ("PD has not noticed yet", "t") if timer.running else ("PD did not notice it", "dim")
 
 
@@ -171,7 +171,7 @@ class DetectionTimer(Pane):
         if lane.seconds is not None:
             is_first = timer.detected is not None and lane.seconds == max(0.0, timer.detected - timer.zero)
             value = (format_seconds(lane.seconds), "accent" if is_first else "strong")
-        elif timer is IDLE_TIMER or is_blind_spot or timer.reverted is not None:
+        elif timer is IDLE_TIMER or is_blind_spot or timer.ended is not None:
             value = ("—", "faint")
         else:
             value = ("not yet" if timer.running else "never", "dim")
@@ -181,7 +181,7 @@ class DetectionTimer(Pane):
 
     def _draw_track(self, lane: Lane, timer: Timer, width: int) -> Line:
         """Draw a line up to the lane's time; before that, a dotted line that grows while the fault lasts."""
-        is_waiting = timer.running and timer.reverted is None
+        is_waiting = timer.running and timer.ended is None
         waited_s = max(0.0, self.view.now - timer.zero) if is_waiting else 0.0
         longest_s = max(waited_s, *(each.seconds or 0.0 for each in list_lanes(timer, self.view)))
         scale_s = next((seconds for seconds in _TRACK_SCALES_S if seconds >= longest_s), longest_s)
