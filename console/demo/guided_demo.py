@@ -19,6 +19,7 @@ from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
 from console.model.region_health import judge_regions
 from console.model.session_events import Noted
+from console.model.story import build_story
 from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
@@ -177,11 +178,8 @@ class GuidedDemo:
         )
         if not healthy:
             level = self._session.view().level.value
-            why = self._describe_unhealthy()
-            self._note_deviation(
-                f"the cluster is {level}, so no fault is injected{f' ({why})' if why != level else ''}"
-            )
-        await self._stage.wait_for_presenter(part)
+            self._note_deviation(f"the cluster is {level}, so no fault is injected ({self._describe_unhealthy()})")
+        await self._stage.wait_for_presenter(part, next_step="" if healthy else "ends the demo")
         return None if healthy else ExitCode.NOT_RUN
 
     async def _repair_lab(self, part: ScriptChapter) -> bool:
@@ -423,9 +421,13 @@ class GuidedDemo:
         return view.level is Level.GREEN and (view.timer is None or not view.timer.running)
 
     def _describe_unhealthy(self) -> str:
-        cluster = self._session.view().cluster
-        unhealthy = (h for role in SERVER_ROLES for h in judge_components(cluster, role) if not h.well)
-        return "; ".join(f"{h.name}: {h.why}" for h in unhealthy) or self._session.view().level.value
+        """Return what is wrong with each server, or else the state of the cluster as the header has it."""
+        view = self._session.view()
+        story = build_story(view)
+        words = {name: f"{each.word} {each.detail}".strip() for name, each in story.ailments.items()}
+        healths = (health for role in SERVER_ROLES for health in judge_components(view.cluster, role))
+        words |= {health.name: health.why for health in healths if not health.well}
+        return "; ".join(f"{name}: {why}" for name, why in words.items()) or story.state.words
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)

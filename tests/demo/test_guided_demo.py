@@ -197,7 +197,7 @@ async def test_a_cluster_that_is_not_well_is_not_broken() -> None:
     code, _, demo = await play_demo(stage)
     assert code == 6
     assert stage.injected == []
-    assert demo.deviations == ["the cluster is YELLOW, so no fault is injected"]
+    assert demo.deviations == ["the cluster is YELLOW, so no fault is injected (degraded)"]
 
 
 async def test_a_refusal_ends_it() -> None:
