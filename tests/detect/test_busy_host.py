@@ -142,6 +142,36 @@ def delay_store(
         yield from stream.observe_at(quarter / 4)
 
 
+def answer_in_turns(stream: Stream, start: int, end: int, turns: dict[str, tuple[float, ...]]) -> Iterator[Observation]:
+    """Let each process answer in its times in turn; those under "" are for the processes that are not named."""
+    for quarter in range(start * 4, end * 4):
+        for kind, names in (("status", STORES), ("ping", MEMBERS)):
+            for name in names:
+                times_ms = turns.get(name, turns[""])
+                stream.broken[name, kind] = {**OK_ANSWER, "rtt_ms": times_ms[quarter % len(times_ms)]}
+        yield from stream.observe_at(quarter / 4)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("before", "then", "accused"),
+    [
+        ({"": (5, 25, 40), "pd1": (5, 14, 25)}, {"": (5, 25, 40), "pd1": (5, 14, 37)}, []),
+        ({"": (2, 4, 6)}, {"": (2, 4, 15), "pd1": (2, 4, 20)}, []),
+        ({"": (5, 25, 40), "pd1": (5, 14, 25)}, {"": (5, 25, 40), "pd1": (5, 14, 110)}, ["pd1"]),
+        ({"": (2, 4, 6)}, {"": (2, 4, 6), "pd1": (2, 4, 37)}, ["pd1"]),
+        ({"": (80, 81, 82), "pd1": (2, 4, 6)}, {"": (80, 81, 82), "pd1": (2, 4, 37)}, ["pd1"]),
+    ],
+    ids=["its past was luckier", "all rise a little", "far slower", "a quiet host", "the others are far away"],
+)
+def test_late_answers_accuse_only_a_process_that_waits_longer_than_the_others(
+    before: dict[str, tuple[float, ...]], then: dict[str, tuple[float, ...]], accused: list[str]
+) -> None:
+    detection, stream = Detection(), Stream()
+    feed_all(detection, answer_in_turns(stream, 0, 30, before))
+    assert [i.component for i in feed_all(detection, answer_in_turns(stream, 30, 50, then))] == accused
+
+
 def starve_console(observations: Iterable[Observation]) -> Iterator[Observation]:
     """Let the console itself get no CPU time, so that late answers say nothing."""
     for obs in observations:

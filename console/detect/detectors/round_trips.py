@@ -1,11 +1,13 @@
 """Detector of a process that alone answers its probe more slowly than before: always by the same time, or often.
 
-On a busy host all processes are late at the same moments, so each is compared with the others too.
+On a busy host all processes are late at the same moments, so each is compared with the others too: in how often its
+answers are late, and in how long they wait.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from statistics import median
 
@@ -31,7 +33,7 @@ TIMEOUT_MS = 500.0  # a single time-out counts as an answer that is so late; sev
 @dataclass
 class _Target:
     series: Baseline = field(default_factory=lambda: Baseline(ROUND_TRIP))
-    recent: deque[float] = field(default_factory=deque)  # the times of the recent answers
+    recent: deque[tuple[float, float]] = field(default_factory=deque)  # time and ms of the recent answers
     late: deque[tuple[float, float]] = field(default_factory=deque)  # time and ms of the late ones among them
     late_at: float = 0.0
 
@@ -39,13 +41,23 @@ class _Target:
     def late_share(self) -> float:
         return len(self.late) / len(self.recent) if self.late else 0.0
 
+    @property
+    def answered_at(self) -> float:
+        return self.recent[-1][0]
+
+    def calculate_wait_ms(self, share: float) -> float:
+        """Return by how much the slowest `share` of the recent answers typically exceed a fast one."""
+        delays = sorted((ms for _, ms in self.recent), reverse=True)
+        fast_ms = min(delays[-1], self.series.usual or delays[-1])
+        return median(delays[: max(1, round(share * len(delays)))]) - fast_ms
+
     def add_answer(self, t: float, ms: float, *, learn: bool) -> None:
-        self.recent.append(t)
+        self.recent.append((t, ms))
         if self.series.deviates(ms):
             self.late.append((t, ms))
             self.late_at = t
         self.series.add_value(t, ms, learn=learn)
-        while self.recent[0] < t - RECENT_S:
+        while self.recent[0][0] < t - RECENT_S:
             self.recent.popleft()
         while self.late and self.late[0][0] < t - RECENT_S:
             self.late.popleft()
@@ -70,9 +82,9 @@ class RoundTripDetector(Detector):
                 answered.append(name)
         if not answered:
             return
-        fresh = (
-            target for target in self._targets.values() if target.recent and cluster.t - target.recent[-1] < RECENT_S
-        )
+        fresh = [
+            target for target in self._targets.values() if target.recent and cluster.t - target.answered_at < RECENT_S
+        ]
         shares = sorted((target.late_share for target in fresh), reverse=True)
         for name in answered:
             target = self._targets[name]
@@ -80,7 +92,7 @@ class RoundTripDetector(Detector):
                 _judge_delay(name, target, median(shares), cluster, ledger)
                 is_worst = target.late_share == shares[0]
                 other_shares = shares[1:] if is_worst else shares
-                _judge_lateness(name, target, max(other_shares, default=0.0), ledger)
+                _judge_lateness(name, target, max(other_shares, default=0.0), fresh, ledger)
         if len(shares) > MIN_PROBED and median(shares) >= MIN_LATE_SHARE:
             ledger.report(Symptom.ALL_LATE, None, cluster.t)
         else:
@@ -98,7 +110,7 @@ def _judge_delay(name: str, target: _Target, common_share: float, cluster: Clust
     """Report that every answer is late by the same time. Where the kernel measures the path, that is only a hint."""
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
-        ledger.clear(Symptom.DELAYED, name, target.recent[-1])
+        ledger.clear(Symptom.DELAYED, name, target.answered_at)
     elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
         alone = cluster.get_probe(name, "direct").path_ms is None
@@ -107,18 +119,31 @@ def _judge_delay(name: str, target: _Target, common_share: float, cluster: Clust
         target.late.clear()
 
 
-def _judge_lateness(name: str, target: _Target, highest_share: float, ledger: Ledger) -> None:
+def _judge_lateness(name: str, target: _Target, highest_share: float, fresh: Iterable[_Target], ledger: Ledger) -> None:
     """Report that many answers are late.
 
     Args:
         highest_share: Of any other process.
+        fresh: All processes that have answered recently.
     """
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # a single answer may be late at any time
-        ledger.report(Symptom.SLOW, name, onset, value=median(delays), usual=target.series.usual)
+        alone = _is_slower_than_others(target, fresh)
+        ledger.report(Symptom.SLOW, name, onset, value=median(delays), usual=target.series.usual, alone=alone)
         if delays[-2] > MAX_CPU_WAIT_MS:  # lost packets wait ever longer
             ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])
     elif target.late_share <= max(highest_share, MIN_LATE_SHARE / MIN_LATE_EXCESS):
         for symptom in (Symptom.SLOW, Symptom.LONG_TAIL):
             ledger.clear(symptom, name, target.late[0][0] if target.late else target.late_at)
+
+
+def _is_slower_than_others(target: _Target, fresh: Iterable[_Target]) -> bool:
+    """Return whether the late answers of a process wait unusually long beside the slowest ones of the others.
+
+    A count of late answers is not enough. Each process has its own limit for them, and on a busy host chance decides
+    which of the equally slow answers exceed theirs.
+    """
+    share = target.late_share
+    waits_ms = [other.calculate_wait_ms(share) for other in fresh if other is not target]
+    return target.calculate_wait_ms(share) > ROUND_TRIP.ratio * max(waits_ms, default=0.0)
