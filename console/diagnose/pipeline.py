@@ -11,6 +11,7 @@ from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.incident import Incident
 from console.model.observation import Observation
+from console.model.vocabulary import FaultWord
 
 from .narrative import diagnose
 from .rules import SURE_CONFIDENCE, rank_hypotheses
@@ -29,12 +30,28 @@ CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less 
 
 
 def rank_incident(judged: JudgedIncident) -> tuple[bool, bool, bool, bool, int, float]:
-    """Return a sort key by gravity: open, its cause lasts, sure, felt by clients, severity, confidence."""
+    """Return a sort key by gravity: open, sure, its cause lasts, felt by clients, severity, confidence."""
     incident = judged.incident
     diagnosis = judged.diagnosis
     felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
-    return incident.ended is None, incident.cause_ended is None, incident.sure, felt, grave, diagnosis.confidence
+    return incident.ended is None, incident.sure, incident.cause_ended is None, felt, grave, diagnosis.confidence
+
+
+def can_displace(judged: JudgedIncident, shown: JudgedIncident | None) -> bool:
+    """Return whether the diagnosis of an incident may take the place of the one that is shown.
+
+    A suspicion waits until a firm incident has ended, and even then it needs a name.
+    """
+    if shown is None or not _is_suspicion(judged) or _is_suspicion(shown):
+        return True
+    return shown.incident.ended is not None and judged.diagnosis.fault != FaultWord.UNKNOWN
+
+
+def _is_suspicion(judged: JudgedIncident) -> bool:
+    """Return whether an incident is not sure, or has neither a name nor any harm."""
+    diagnosis = judged.diagnosis
+    return not judged.incident.sure or (diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info")
 
 
 class DiagnosisPipeline:

@@ -12,7 +12,7 @@ from console.diagnose.llm.message import Chunk, ModelLook
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.narrative import compare_diagnoses
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
+from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, can_displace, rank_incident
 from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Contest
@@ -81,7 +81,9 @@ class DiagnosisPolicy:
                 self._diagnoser.revise_answer(judged)
         if self._model.settings.is_available and all(j.incident.ended is not None for j in recent):
             self._calm.add_sample(self._pipeline.cluster)
-        settled = [j for j in recent if now - j.incident.opened >= SETTLE_S]
+        run = self._diagnoser.run
+        shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
+        settled = [j for j in recent if now - j.incident.opened >= SETTLE_S and can_displace(j, shown)]
         new = [j for j in settled if j.incident.id not in self._answered]
         if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
             return []
