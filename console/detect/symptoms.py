@@ -267,7 +267,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.ALL_LATE: _hint(Witness.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
     Symptom.QUEUED: _hint(Witness.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),
     Symptom.CAPPED: _hint(
-        Witness.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a constant {value} kB a second"),
+        Witness.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a {other} {value} kB a second"),
     Symptom.PD_LOST: _hint(Witness.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} own requests to PD [fail|failed]"),
     Symptom.LEADERS_LEFT: _hint(
         Witness.PD, _RAFT_KINDS | Kind.SETTING,

@@ -9,6 +9,7 @@ from statistics import fmean, median, pstdev
 from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
+from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
 from console.model.client_account import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
@@ -117,6 +118,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     """
     evidence = read_findings(incident, cluster, component)
     _add_witnesses(evidence, cluster, blind)
+    _weaken_rough_cap(evidence, incident)
     _add_what_is_well(evidence, cluster, incident.began)
     _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
     for clue, outranked in load_tables()["outranks"].items():
@@ -164,6 +166,14 @@ def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
         evidence.witnesses.update(witnesses if is_present else ())
     if not cluster.traits.shows_networks:
         evidence.impossible.add(Symptom.NO_NETWORK)
+
+
+def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
+    """Mark a rate that is only nearly constant as weak, unless the kernel's count of the path would show a loss."""
+    findings = list_findings(incident, evidence.component)
+    is_rough = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
+    if is_rough and Witness.PATH not in evidence.witnesses:
+        evidence.weak.add(Symptom.CAPPED)
 
 
 def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> None:

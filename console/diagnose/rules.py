@@ -38,6 +38,7 @@ MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point 
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
 SILENT_CRASH_SCORE = -1.0  # beside a kill, which has 0: most crashes leave last words, and no kill does
+MAX_LOOKALIKE_LEAD = 1.0  # one weak clue: the lead of a fault over another that no present witness tells from it
 MAX_HYPOTHESES = 4
 MAX_LINES = 6
 MIN_SHOWN_CONFIDENCE = 0.01
@@ -46,6 +47,7 @@ HOST_COMPONENT = "host"  # the component of a busy host
 REASSURING_CLUES = frozenset(
     (Clue.ANSWERING, Clue.HEARTBEATS_FRESH, Clue.LEADERS_STAYED, Clue.CLIENTS_FINE, Clue.RUNNING)
 )
+_THIN_LINK_FAULTS = (FaultWord.LOSS, FaultWord.BANDWIDTH)  # both leave a low and nearly constant rate
 _LOSS_FAULTS = (
     FaultWord.KILL,
     FaultWord.CRASH,
@@ -185,7 +187,21 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
         if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].standing < Standing.HINT
     )
     unknown = ScoredSignature(signatures[FaultWord.UNKNOWN], where, UNKNOWN_SCORE, tuple(seen)[:MAX_LINES])
-    return sorted([*scored, unknown], key=lambda s: -s.score)
+    return sorted(_raise_lookalike([*scored, unknown]), key=lambda s: -s.score)
+
+
+def _raise_lookalike(scored: list[ScoredSignature]) -> list[ScoredSignature]:
+    """Keep loss and a cap close rivals, if one of them is the best and the sign of a cap fits both."""
+    best = max(scored, key=lambda s: s.score)
+    clues = best.evidence.clues
+    if best.signature.fault not in _THIN_LINK_FAULTS or Symptom.CAPPED not in best.evidence.weak & clues.keys():
+        return scored
+    return [
+        replace(s, score=max(s.score, best.score - MAX_LOOKALIKE_LEAD))
+        if s.evidence is best.evidence and s.signature.fault in _THIN_LINK_FAULTS
+        else s
+        for s in scored
+    ]
 
 
 def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature:

@@ -73,3 +73,16 @@ def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, cap
         cluster = Cluster(t=float(t), instances={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
         run_detector(detector, ledger, cluster)
     assert bool(ledger.find(Symptom.CAPPED, "pd0")) is capped
+
+
+@pytest.mark.parametrize(
+    ("then", "words"),
+    [((125.4e3, 124.8e3, 124.1e3, 123.0e3), "a constant 125 kB"), ((8.3e3, 8.6e3, 7.4e3, 8.3e3), "a nearly constant")],
+    ids=["a cap", "a loss"],
+)
+def test_the_finding_says_how_constant_the_rate_is(then: tuple[float, ...], words: str) -> None:
+    detector, ledger = EgressDetector(), Ledger()
+    for t, rate in enumerate((*USUAL_RATES, *then)):
+        container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
+        run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
+    assert words in ledger.take_changes()[-1].text

@@ -94,6 +94,9 @@ CEILING_TUNING = Tuning(ratio=0.7, window=60, adapts=True)
 FLAT_SAMPLES = 4
 FLAT_SPREAD = 0.03
 EXTREME_SPREAD = 0.17  # a ceiling far below the usual one may be less even
+# The words for a rate within each of the two spreads. Packet loss may leave a rate within the wider one too.
+CONSTANT = "constant"
+NEARLY_CONSTANT = "nearly constant"
 MIN_RATE = 4000.0  # bytes a second; heartbeats alone are below it, and as regular
 
 
@@ -135,4 +138,5 @@ def _judge_rates(name: str, samples: list[tuple[float, float]], ceiling: Baselin
     elif cap is not None and (1 - EXTREME_SPREAD) * high / 1000 > (cap.value or 0.0):
         ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # even by chance, or lifted
     elif low >= max(MIN_RATE, (1 - (EXTREME_SPREAD if ceiling.is_extreme else FLAT_SPREAD)) * high):
-        ledger.report(Symptom.CAPPED, name, judged[0][0], value=high / 1000)
+        evenness = CONSTANT if low >= (1 - FLAT_SPREAD) * high else NEARLY_CONSTANT
+        ledger.report(Symptom.CAPPED, name, judged[0][0], value=high / 1000, other=evenness)
