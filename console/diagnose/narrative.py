@@ -38,6 +38,9 @@ _TOLD_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
     *(Symptom.CLOSED, Symptom.STOPPING, Symptom.READS_SLOW),
 )
+# These come and go, so what a witness sees at one moment may be wrong at the next.
+_RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
+_COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
 def find_contest(ranked: Sequence[Hypothesis]) -> Contest | None:
@@ -206,6 +209,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
         headline: The template of the first sentence, whose words are not repeated.
     """
     signature = load_signatures()[best.fault]
+    is_recurring = best.fault in _RECURRING_FAULTS
     for name in names[:MAX_NAMED]:
         findings = [
             f
@@ -215,19 +219,21 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
             and not (is_silent_end(f) and SILENT_END in headline)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]
+        if is_recurring:  # the stated turns tell the whole loop
+            findings = [f for f in findings if f.fault] or findings
         findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))
         strongest: dict[object, Finding] = {}
         for finding in findings:
             strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].witness, finding)
         for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
-            yield _tell_finding(
-                finding, incident, noun, is_named=names == [finding.component] and "{c}" in signature.during
-            )
+            is_named = names == [finding.component] and "{c}" in signature.during
+            yield _tell_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
 
 
-def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool) -> str:
-    is_counted = finding.times > 1 and finding.symptom in (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
-    is_past = is_counted or not finding.active or incident.cause_ended is not None
+def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool, is_recurring: bool) -> str:
+    is_counted = finding.times > 1 and finding.symptom in _COUNTED_SYMPTOMS
+    is_momentary = is_recurring and not finding.fault
+    is_past = is_counted or is_momentary or not finding.active or incident.cause_ended is not None
     text = describe_finding(finding, is_past=is_past, by_pronoun=is_named, noun=noun)
     starts_with_name = text.startswith(tuple(filter(None, (finding.component, finding.other))))
     count = f" That happened {finding.times} times." if is_counted else ""
@@ -252,7 +258,7 @@ def _tell_response(best: Hypothesis, names: list[str], incident: Incident, clust
     if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
         yield from _tell_store_response(names[0], found, cluster, lasts=lasts)
     elif len(names) == 1 and names[0] in cluster.members:
-        yield _tell_pd_response(names[0], found, cluster, lasts=lasts)
+        yield _tell_pd_response(names[0], found, incident, cluster)
     if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
         yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
     if before := incident.restarted_before:
@@ -277,7 +283,8 @@ def _tell_store_response(
         yield f"PD calls it {pd.state}."
 
 
-def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool) -> str:
+def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
+    """Return the part that a member had in PD when the incident began, and who leads since."""
     lost = found.get(Symptom.LEADER_LOST)
     moved = found.get(Symptom.LEADER_MOVED)
     heir = moved.other if moved else cluster.leader
@@ -286,11 +293,23 @@ def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], cluster: Clus
     if lost is not None and lost.alone and lost.cleared is not None:
         successor = f", until {heir} took over" if heir not in (None, name) else ""
         return f"It was PD's leader, and PD had none for {format_duration(lost.cleared - lost.onset)}{successor}."
-    if moved is not None:
+    if moved is not None or _has_handed_over(name, incident, cluster):
         return f"{heir} took over as PD's leader."
-    if not lasts or cluster.leader is None:
+    if incident.cause_ended is not None or cluster.leader is None:
         return ""
+    if lost is not None and (lost.active or cluster.leader != name):
+        return "It was PD's leader."
     return "It is PD's leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} leads PD."
+
+
+def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
+    """Return whether PD's latest change of leader took the lead from a member during its incident.
+
+    A finding tells of a change only once it has settled, and never of one that undoes a transfer. A member that is
+    stopped in order hands over before its exit, which may be the first sign of the stop.
+    """
+    until = cluster.t if incident.cause_ended is None else incident.cause_ended
+    return cluster.previous_leader == name and incident.began - MOMENT_S <= cluster.leader_since <= until
 
 
 def _tell_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:

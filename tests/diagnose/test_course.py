@@ -1,0 +1,91 @@
+"""Test that a diagnosis is right at every moment of a fault, and not only at its end."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from console.diagnose.pipeline import DiagnosisPipeline
+from console.diagnose.rules import SURE_CONFIDENCE
+from console.model.diagnosis import Diagnosis
+from console.model.observation import Observation
+from console.model.vocabulary import FaultWord
+from console.sim.evaluate.flight import WARMUP_S
+from console.sim.evaluate.simulated_observer import SimObserver
+from console.sim.evaluate.staged_faults import ACT_BY_NAME
+from console.sim.physics.kernel.kernel import ClusterSpec
+from console.sim.physics.world import World
+
+pytestmark = pytest.mark.thorough
+QUIET_S = 30.0
+
+
+class Stage:
+    """A simulated cluster whose paths no kernel measures, as in the live simulator."""
+
+    def __init__(self, seed: int = 1) -> None:
+        self.pipeline = DiagnosisPipeline()
+        self._told: list[Diagnosis] = []
+        self._world = World(ClusterSpec(seed=seed, stores=3, regions=12, target=3000))
+        self._world.advance(WARMUP_S)
+        self._observer = SimObserver(self._world, self._feed)
+        self._world.advance(self._world.now + QUIET_S)
+
+    def _feed(self, obs: Observation) -> None:
+        if obs.kind == "direct":
+            obs = replace(obs, data={k: v for k, v in obs.data.items() if k not in ("resent", "path_ms")})
+        if self.pipeline.feed(obs):
+            self._told += [j.diagnosis for j in self.pipeline.judged if not j.diagnosis.is_over]
+
+    def play(self, act: str, target: str | None, seconds: float, severity: float = 1.0) -> list[Diagnosis]:
+        """Stage a fault, and return every diagnosis of its target while it lasts."""
+        self._told = []
+        self._observer.note_input()
+        targets = [c for c in self._world.engine.containers.values() if c.service == target]
+        ACT_BY_NAME[act](self._world, targets, severity)
+        self._world.advance(self._world.now + seconds)
+        return [diagnosis for diagnosis in self._told if diagnosis.component == target]
+
+
+@pytest.mark.parametrize("act", ["stop", "kill", "pause"])
+def test_a_lost_leader_of_pd_is_never_called_a_follower(act: str) -> None:
+    stage = Stage()
+    told = stage.play(act, stage.pipeline.cluster.leader, 20)
+    assert not [d.narrative for d in told if "follower" in d.narrative]
+    assert f"{stage.pipeline.cluster.leader} took over" in told[-1].narrative
+
+
+def test_a_stopped_leader_is_no_follower_if_the_lead_goes_back_to_where_it_came_from() -> None:
+    stage = Stage(seed=3)
+    first = stage.pipeline.cluster.leader
+    stage.play("leader-transfer", first, 20)
+    told = stage.play("stop", stage.pipeline.cluster.leader, 12)
+    assert stage.pipeline.cluster.leader == first
+    assert f"{first} took over" in told[-1].narrative
+
+
+def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
+    stage = Stage()
+    first = stage.pipeline.cluster.leader
+    stage.play("leader-transfer", first, 20)
+    assert "It is a follower" in stage.play("stop", first, 8)[-1].narrative
+
+
+def test_a_crash_loop_is_told_by_its_deaths_and_not_by_the_state_of_its_port() -> None:
+    told = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultWord.CRASH_LOOP]
+    assert "That happened 5 times." in told[-1]
+    assert not [text for text in told if "refuse" in text]
+
+
+@pytest.mark.parametrize(("seed", "severity"), [(2, 1.0), (1, 0.5)])
+def test_a_loss_that_leaves_a_nearly_constant_rate_is_not_called_a_cap(seed: int, severity: float) -> None:
+    told = Stage(seed).play("loss", "tikv1", 30, severity)
+    assert told[-1].fault == FaultWord.LOSS
+    assert FaultWord.BANDWIDTH not in {d.fault for d in told}
+
+
+def test_a_cap_is_given_as_the_rival_of_a_loss_where_no_witness_tells_them_apart() -> None:
+    last = Stage(2).play("loss", "tikv1", 30)[-1]
+    assert last.confidence < SURE_CONFIDENCE
+    assert last.narrative.endswith("It may also be a bandwidth cap.")
