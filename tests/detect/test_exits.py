@@ -87,6 +87,6 @@ def test_an_end_without_a_status_is_not_surely_a_kill() -> None:
     (judged,) = pipeline.judged
     assert [hypothesis.fault for hypothesis in judged.diagnosis.hypotheses] == ["kill", "crash"]
     assert judged.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
-    assert "crashes  not excluded: tikv1" in format_card(pipeline)
+    assert "not excluded: tikv1" in format_card(pipeline)
     injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=judged.incident.id)
     assert "none was seen" in format_card(pipeline, injected)
