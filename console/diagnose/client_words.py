@@ -99,7 +99,7 @@ def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
         return f"{who} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
     if load.intervals < RECENT_INTERVALS:
         return ""
-    return f"{who} feel nothing and get {latest} ops/s." if is_open else f"{who} felt nothing."
+    return f"{who} keep their speed, at {latest} ops/s." if is_open else f"{who} kept their speed."
 
 
 def _describe_loss(load: LoadAccount, usual: float, *, is_open: bool) -> str:

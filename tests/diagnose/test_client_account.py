@@ -25,7 +25,7 @@ from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_parts, compose_header
 
 MAX_ERROR_S = 2.0
-CLAIMS = ("felt nothing", "feel nothing", "were slowed", "at worst", "Clients")
+CLAIMS = ("kept their speed", "keep their speed", "were slowed", "at worst", "Clients")
 
 
 class UnheardClient:
