@@ -17,9 +17,8 @@ from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
-from console.model.region_health import judge_regions
 from console.model.session_events import Noted
-from console.model.story import build_story
+from console.model.story import build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
@@ -279,7 +278,7 @@ class GuidedDemo:
         began = session.now()
 
         def count_leaderless() -> int:
-            return sum(health.leader is None for health in judge_regions(session.view().cluster))
+            return sum(health.leader is None for health in judge_story_regions(session.view()))
 
         if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
             stage.print_line("PD has not listed its regions")
@@ -404,8 +403,10 @@ class GuidedDemo:
             await self._check.end_check()
             await self._stage.wait_until(self._has_recovered, RECOVERY_TIMEOUT_S)
         self._is_recovered = self._session.view().level is Level.GREEN
-        if self._is_recovered and results and not (self._guess.requested or self._guess.text):
-            self._stage.show_caption("The cluster is healthy again, and nothing of the fault is left.")
+        if results and not (self._guess.requested or self._guess.text):
+            healthy = "The cluster is healthy again, and nothing of the fault is left."
+            unhealthy = f"The fault is reverted, but the cluster is not healthy ({self._describe_unhealthy()})."
+            self._stage.show_caption(healthy if self._is_recovered else unhealthy)
         self._stage.print_line(
             "the cluster has recovered"
             if self._is_recovered
@@ -415,10 +416,11 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
 
     def _has_recovered(self) -> bool:
-        """Return whether the cluster is healthy and the incident closed, which takes a moment longer: the last caption
-        contains the time."""
+        """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
         view = self._session.view()
-        return view.level is Level.GREEN and (view.timer is None or not view.timer.running)
+        timer = self._session.timing.fault_timer
+        has_other_incident = any(incident.ended is None for incident in view.incidents)
+        return (timer is None or not timer.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:
         """Return what is wrong with each server, or else the state of the cluster as the header has it."""

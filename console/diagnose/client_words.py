@@ -49,7 +49,7 @@ def _describe_counted_stall(load: LoadAccount, stall_s: float) -> str:
 
 
 def _describe_read_stall(reads: ReadAccount, *, is_open: bool) -> str:
-    where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'region')}"
+    where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'sampled region')}"
     if is_open and reads.stall.present_s:
         return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {where}."
     if reads.stall.longest_s - reads.first_return_s > MIN_STALL_S:

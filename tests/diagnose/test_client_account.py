@@ -113,14 +113,14 @@ CALM = {t: {} for t in range(1, 41)}
     [
         (CALM, "The console's own reads did not stall. Other clients were not measured."),
         (CALM | build_stall(15, 15), "The console's own reads did not stall. Other clients were not measured."),
-        (CALM | build_stall(15, 26), "The console's own reads stalled for 12 s, in 3 of 9 regions."),
+        (CALM | build_stall(15, 26), "The console's own reads stalled for 12 s, in 3 of 9 sampled regions."),
         (
             CALM | build_stall(15, 18) | build_stall(25, 27),
-            "The console's own reads stalled for 4 s (7 s in all), in 3 of 9 regions.",
+            "The console's own reads stalled for 4 s (7 s in all), in 3 of 9 sampled regions.",
         ),
         (
             CALM | build_stall(15, 26) | {t: {"stalled": [1], "waited_s": t - 14} for t in range(23, 27)},
-            "The console's own reads stalled for 12 s, in 3 of 9 regions (all of them for 8 s).",
+            "The console's own reads stalled for 12 s, in 3 of 9 sampled regions (all of them for 8 s).",
         ),
         (
             CALM | {t: {"served": [[1, 110.0]]} for t in range(15, 25)},

@@ -150,9 +150,9 @@ def draw_chart(course: ClientCourse, marks: Marks, axis: TimeAxis, rows: int) ->
             canvas[0][column] = CATCH_UP_CELL
     for loss in course.losses:
         _fill_loss(canvas, _find_columns(loss, axis))
-    canvas[0] = _label_catch_ups(canvas[0])
     for loss in reversed(course.losses):  # where room is short, the latest loss has its label
         _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is course.present_loss)
+    canvas[0] = _label_catch_ups(canvas[0])
     lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
     unit = "%" if course.is_by_reads else ""
     lines += _add_scale(canvas, format_axis_number(top) + unit)
