@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from console.demo.tape.camera import draw_frames
-from console.model.story import build_story
+from console.model.cluster_status import build_cluster_status
 from console.model.view import View
 
 SIZE = (120, 40)
@@ -23,7 +23,7 @@ Frame = tuple[float, str]  # the time, and what is written to the terminal then
 
 def record_frames(views: Sequence[View]) -> list[Frame]:
     """Return the frames of a played demo, from the moment at which the map and the chart are full."""
-    running = [view for view in views if view.cluster.region_list.regions and build_story(view).course.usual]
+    running = [view for view in views if view.cluster.region_list.regions and build_cluster_status(view).course.usual]
 
     async def record() -> list[Frame]:
         return [(view.now, text) async for view, text in draw_frames(running[::VIEW_STEP], SIZE, "chaos")]

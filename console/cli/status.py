@@ -13,6 +13,7 @@ import click
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
 from console.model.cluster_level import Level, describe_console_delay, list_open, list_reasons
+from console.model.cluster_status import build_cluster_status
 from console.model.component import (
     PLAIN_ROLES,
     Role,
@@ -23,7 +24,6 @@ from console.model.exit_codes import ExitCode
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
 from console.model.standing_trouble import list_notes
-from console.model.story import build_story
 from console.model.view import View
 from console.session.service_checks import ServiceChecks
 
@@ -120,7 +120,7 @@ def to_data(view: View) -> dict[str, Any]:
         "mode": view.mode.value,
         "why_simulated": view.why_simulated or None,
         "level": view.level.value,
-        "state": build_story(view).state.words,
+        "state": build_cluster_status(view).state.words,
         "pd": {
             "leader": cluster.leader,
             "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from console.cluster.own_load import has_client, is_serving_load
 from console.model.cluster import name_vantage
 from console.model.cluster_level import Level, count_well
+from console.model.cluster_status import build_cluster_status, judge_shown_regions
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import judge_components
 from console.model.diagnosis import DiagnosisRun, format_confidence
@@ -18,7 +19,6 @@ from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
 from console.model.incident import Vantage
 from console.model.session_events import Noted
-from console.model.story import build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
@@ -278,7 +278,7 @@ class GuidedDemo:
         began = session.now()
 
         def count_leaderless() -> int:
-            return sum(health.leader is None for health in judge_story_regions(session.view()))
+            return sum(health.leader is None for health in judge_shown_regions(session.view()))
 
         if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
             stage.print_line("PD has not listed its regions")
@@ -425,11 +425,11 @@ class GuidedDemo:
     def _describe_unhealthy(self) -> str:
         """Return what is wrong with each server, or else the state of the cluster as the header has it."""
         view = self._session.view()
-        story = build_story(view)
-        words = {name: f"{each.word} {each.detail}".strip() for name, each in story.ailments.items()}
+        status = build_cluster_status(view)
+        words = {name: f"{each.word} {each.detail}".strip() for name, each in status.ailments.items()}
         healths = (health for role in SERVER_ROLES for health in judge_components(view.cluster, role))
         words |= {health.name: health.why for health in healths if not health.well}
-        return "; ".join(f"{name}: {why}" for name, why in words.items()) or story.state.words
+        return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.words
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)

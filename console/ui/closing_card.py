@@ -20,6 +20,7 @@ from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
 from console.model.cluster import Cluster
+from console.model.cluster_status import build_cluster_status
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import list_components
 from console.model.consistency import CheckState, format_judgement
@@ -27,7 +28,6 @@ from console.model.crash import SILENT_END
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
 from console.model.private_text import hide_private
-from console.model.story import build_story
 from console.model.text import (
     clean_line,
     escape_markdown,
@@ -218,7 +218,7 @@ class ClosingCard:
     def _draw_chart(self, columns: int, rows: int) -> list[Line]:
         """Return the chart under its heading. Several faults are marked by their numbers."""
         view = self._view
-        course = build_story(view).course
+        course = build_cluster_status(view).course
         if not course.intervals:
             return []
         axis = fit_time_axis(course.intervals, course.intervals[-1].t, columns - AXIS_WIDTH, math.inf)

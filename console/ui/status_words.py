@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import StrEnum
 
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
+from console.model.cluster_status import Harm
 from console.model.fault import Injection, InjectionState
-from console.model.story import Harm
 from console.model.view import Mode, View
 
 HARM_TONES = {

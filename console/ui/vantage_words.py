@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from console.model.ailments import FROZEN, Ailment, LinkState
 from console.model.cluster import Cluster, Instance, PdStore, Probe
+from console.model.cluster_status import build_cluster_status
 from console.model.component import Role
 from console.model.component_health import Condition, judge_component, judge_components
 from console.model.observation import Reach
-from console.model.story import build_story
 from console.model.view import View
 
 from .formatting import format_age, format_milliseconds
@@ -123,14 +123,14 @@ def choose_ailment_glyph(ailment: Ailment) -> Span:
 
 def choose_glyph(view: View, name: str) -> Span:
     """Return the glyph for a server: that of its ailment, else whether it is known to be well."""
-    story = build_story(view)
-    if (ailment := story.ailments.get(name)) is not None:
+    status = build_cluster_status(view)
+    if (ailment := status.ailments.get(name)) is not None:
         return choose_ailment_glyph(ailment)
     if name in view.cluster.members:
         role = Role.PD
     else:
         role = view.cluster.instances[name].role if name in view.cluster.instances else Role.STORE
-    is_known = not story.is_unknown and judge_component(view.cluster, name, role).condition is Condition.WELL
+    is_known = not status.is_unknown and judge_component(view.cluster, name, role).condition is Condition.WELL
     return ("●", "ok") if is_known else ("○", "dim")
 
 

@@ -50,7 +50,7 @@ def test_what_has_not_had_time_to_appear_is_not_missing(signature: Signature) ->
 
 
 def freeze_store(name: str, other: str) -> DiagnosisPipeline:
-    """Freeze the store `name` and return the pipeline; the story is the same for every store."""
+    """Freeze the store `name` and return the pipeline; the status is the same for every store."""
     watch, stream = DiagnosisPipeline(blind=True), Stream()
     for obs in stream.run(0, 30):
         watch.feed(obs)

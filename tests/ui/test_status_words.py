@@ -6,9 +6,9 @@ import pytest
 
 from console.model.changed_copy import replace
 from console.model.cluster_level import Level
+from console.model.cluster_status import build_cluster_status
 from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
 from console.model.fault import InjectionState
-from console.model.story import build_story
 from console.model.view import DrillSheet, Mode
 from console.ui.status_words import (
     choose_console_word,
@@ -52,19 +52,22 @@ def test_without_a_session_nothing_is_called_safe() -> None:
     [("healthy", "healthy"), ("injected", "a store lost"), ("explained", "clients slowed"), ("blind", "state unknown")],
 )
 def test_the_state(state: str, words: str) -> None:
-    assert build_story(fakes.STATES[state]).state.words == words
+    assert build_cluster_status(fakes.STATES[state]).state.words == words
 
 
 def test_a_cluster_in_trouble_is_not_called_healthy_because_nobody_here_did_it() -> None:
     view = replace(fakes.build_injected(), injections=(), timers=())
-    assert build_story(view).state.words == "a store lost"
-    assert build_story(replace(fakes.build_view(), level=Level.YELLOW)).state.words == "degraded"
+    assert build_cluster_status(view).state.words == "a store lost"
+    assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.words == "degraded"
 
 
 def test_a_violation_stands_after_its_check_has_ended() -> None:
     view = fakes.build_view()
     check = CheckState("run", CheckPhase.ENDED, judgement=Judgement(Verdict.VIOLATED))
-    assert build_story(replace(view, cluster=replace(view.cluster, consistency=check))).state.words == "data violated"
+    assert (
+        build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.words
+        == "data violated"
+    )
 
 
 def test_a_drill_is_named() -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from console.model.ailments import UNSEEN, Ailment, Links, LinkState
 from console.model.cluster import Cluster
+from console.model.cluster_status import ClusterStatus, build_cluster_status, judge_shown_regions
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     ComponentHealth,
@@ -17,7 +18,6 @@ from console.model.component_health import (
     list_plain_servers,
 )
 from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
-from console.model.story import Story, build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.view import View
 from console.model.vocabulary import FaultWord
@@ -142,7 +142,7 @@ class MapReader:
     def __init__(self, view: View, selected: str) -> None:
         self._view = view
         self._cluster = view.cluster
-        self._story = build_story(view)
+        self._status = build_cluster_status(view)
         self._selected = selected
         shown = view.begun
         self._injected = {target.service for injection in shown for target in injection.targets}
@@ -151,9 +151,9 @@ class MapReader:
         )
         self._injected.update(*self._cuts)
         listed = view.cluster.region_list
-        has_list = listed.is_whole and is_list_current(view.cluster) and not self._story.is_unknown
-        self._regions = judge_story_regions(view) if has_list else None
-        causes = (cause for cause in self._story.causes if not cause.is_over)
+        has_list = listed.is_whole and is_list_current(view.cluster) and not self._status.is_unknown
+        self._regions = judge_shown_regions(view) if has_list else None
+        causes = (cause for cause in self._status.causes if not cause.is_over)
         self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
 
     def read_content(self, max_nodes: int) -> MapContent:
@@ -161,7 +161,7 @@ class MapReader:
         cluster = self._cluster
         members = judge_components(cluster, Role.PD)
         regions = self._regions
-        is_leaderless = cluster.leader in self._story.lost
+        is_leaderless = cluster.leader in self._status.lost
         return MapContent(
             pd_title=line(("PD ", "strong"), ("(no leader) " if is_leaderless else "", "bad")),
             members=tuple(self._build_label(health.name, health) for health in members),
@@ -173,11 +173,11 @@ class MapReader:
         )
 
     def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
-        ailment = self._story.ailments.get(name)
-        is_leader = name == self._cluster.leader and name not in self._story.lost
+        ailment = self._status.ailments.get(name)
+        is_leader = name == self._cluster.leader and name not in self._status.lost
         if ailment is not None:
             glyph = choose_ailment_glyph(ailment)
-        elif self._story.is_unknown or (health is not None and health.condition is Condition.UNKNOWN):
+        elif self._status.is_unknown or (health is not None and health.condition is Condition.UNKNOWN):
             glyph = UNKNOWN_GLYPH
         else:
             glyph = LEADER_CELL if is_leader else _WELL_GLYPH
@@ -191,8 +191,8 @@ class MapReader:
         stores = list_components(self._cluster, Role.STORE, voters=False)
         groups = _group_stores(self._cluster, stores)
         if len(groups) > max_nodes:
-            notable = {*self._story.ailments, *self._injected, self._selected}
-            ailing = self._story.ailments.keys()
+            notable = {*self._status.ailments, *self._injected, self._selected}
+            ailing = self._status.ailments.keys()
             ranked = sorted(
                 groups, key=lambda title: (ailing.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
             )
@@ -205,14 +205,14 @@ class MapReader:
         ]
 
     def _build_store(self, name: str) -> Node:
-        ailment = self._story.ailments.get(name)
-        cells = () if self._story.is_unknown else self._list_region_cells(name)
+        ailment = self._status.ailments.get(name)
+        cells = () if self._status.is_unknown else self._list_region_cells(name)
         store = self._cluster.stores.get(name)
         pd = store.pd if store is not None else None
         if ailment is not None:
             status = _name_ailment(ailment)
             detail = (ailment.detail, choose_ailment_tone(ailment)) if ailment.detail else ("", "dim")
-        elif self._story.is_unknown or pd is None:
+        elif self._status.is_unknown or pd is None:
             status = ("unknown", "dim")
             detail = ("", "dim")
         else:
@@ -233,7 +233,7 @@ class MapReader:
             return ()
         count = min(store.pd.regions, _MAX_COUNTED_CELLS)
         leaders = min(count, math.ceil((store.pd.leaders or 0) * count / store.pd.regions))
-        is_lost = name in self._story.lost
+        is_lost = name in self._status.lost
         return (*[LOST_LEADER_CELL if is_lost else LEADER_CELL] * leaders, *[FOLLOWER_CELL] * (count - leaders))
 
     def _draw_peer(self, health: RegionHealth, name: str) -> Span:
@@ -249,13 +249,13 @@ class MapReader:
         return LOST_LEADER_CELL if pd is not None and pd.id == health.region.leader else FOLLOWER_CELL
 
     def _build_group(self, title: str, names: list[str]) -> Node:
-        ailments = self._story.ailments
+        ailments = self._status.ailments
         ailing = sorted((name for name in names if name in ailments), key=lambda name: _rank_ailment(ailments[name]))
-        well_glyph = UNKNOWN_GLYPH if self._story.is_unknown else _WELL_GLYPH
+        well_glyph = UNKNOWN_GLYPH if self._status.is_unknown else _WELL_GLYPH
         cells = (*(choose_ailment_glyph(ailments[name]) for name in ailing), *[well_glyph] * (len(names) - len(ailing)))
         worst = ailments[ailing[0]] if ailing else None
         status: Span = (pluralize(len(names), "store"), "dim")
-        detail: Span = ("unknown" if self._story.is_unknown else "", "dim")
+        detail: Span = ("unknown" if self._status.is_unknown else "", "dim")
         if worst is not None:
             word, tone = _name_ailment(worst)
             alike = sum(ailments[name].word == worst.word for name in ailing)
@@ -268,8 +268,8 @@ class MapReader:
         loads = list_components(self._cluster, Role.LOAD)
         mark = INJECTED_MARK if self._injected.intersection(loads) else ""
         head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
-        ailment = next((self._story.ailments[name] for name in loads if name in self._story.lost), None)
-        words = _describe_service(self._view, self._story) if ailment is None else _name_ailment(ailment)
+        ailment = next((self._status.ailments[name] for name in loads if name in self._status.lost), None)
+        words = _describe_service(self._view, self._status) if ailment is None else _name_ailment(ailment)
         return join_parts([head, line(words)], 1000, (": ", "dim"))
 
 
@@ -299,16 +299,16 @@ def _find_place(cluster: Cluster, name: str) -> str:
     return (pd.zone if pd is not None else "") or (instance.host if instance is not None else "")
 
 
-def _describe_service(view: View, story: Story) -> Span:
+def _describe_service(view: View, status: ClusterStatus) -> Span:
     """Return what clients get, as far as that is measured."""
-    course = story.course
-    if story.is_unknown:
+    course = status.course
+    if status.is_unknown:
         return ("unknown", "dim")
-    if story.client_state is not None:
-        words = story.client_state.words.removeprefix("clients ")
+    if status.client_state is not None:
+        words = status.client_state.words.removeprefix("clients ")
         if course.present_loss is not None and not course.present_loss.stall.present_s:
             words = f"{format_count(round_to_two_digits(course.intervals[-1].ops))} ops/s, {words}"
-        return (words, HARM_TONES[story.client_state.harm])
+        return (words, HARM_TONES[status.client_state.harm])
     if course.is_by_reads:
         return ("own reads are served", "dim")
     state = find_load_state(view)

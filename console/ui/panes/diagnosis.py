@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from console.model.cluster_level import list_reasons
+from console.model.cluster_status import Harm, build_cluster_status
 from console.model.diagnosis import (
     LASTED_BLANK,
     RULES_AUTHOR,
@@ -17,7 +18,6 @@ from console.model.diagnosis import (
     remove_delay,
 )
 from console.model.fault import Injection
-from console.model.story import Harm, build_story
 from console.model.text import clean_block, format_duration
 from console.model.view import View
 from console.model.vocabulary import FaultWord
@@ -61,10 +61,10 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
 
     One about an earlier cause that is over gives way to a new fault, or a new incident.
     """
-    run = None if build_story(view).is_unknown else view.diagnosis
+    run = None if build_cluster_status(view).is_unknown else view.diagnosis
     if run is None or run.status is DiagnosisStatus.STREAMING:
         return run
-    causes = build_story(view).causes
+    causes = build_cluster_status(view).causes
     if any(cause.incident.id == run.incident and not cause.is_over for cause in causes):
         return run
     is_of_present_fault = any(timer.incident == run.incident for timer in view.timers if timer.running)
@@ -77,7 +77,7 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
 
 def list_unseen_faults(view: View) -> list[str]:
     """Return a sentence for each present fault that nothing shows; if none is present, for the last one."""
-    if build_story(view).is_unknown:
+    if build_cluster_status(view).is_unknown:
         return []
     present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
     return [
@@ -92,8 +92,8 @@ def find_standing_diagnosis(view: View) -> Diagnosis | None:
     run = find_shown_run(view)
     if run is None:
         return None
-    story = build_story(view)
-    cause = next((cause for cause in story.causes if cause.incident.id == run.incident), None)
+    status = build_cluster_status(view)
+    cause = next((cause for cause in status.causes if cause.incident.id == run.incident), None)
     if cause is not None and cause.is_in_force and cause.diagnosis.is_over:
         return replace(
             cause.diagnosis, narrative=f"{cause.diagnosis.headline}. No sign for now, though the fault lasts."
@@ -102,8 +102,8 @@ def find_standing_diagnosis(view: View) -> Diagnosis | None:
         return _choose_author(view)
     if cause.reverted is None:
         chosen = _choose_author(view)
-        return chosen and replace(chosen, severity=story.raise_severity(chosen.severity))
-    clients = f" {story.client_state.words.capitalize()}." if story.client_state is not None else ""
+        return chosen and replace(chosen, severity=status.raise_severity(chosen.severity))
+    clients = f" {status.client_state.words.capitalize()}." if status.client_state is not None else ""
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
     )
@@ -173,7 +173,7 @@ class DiagnosisView(Pane):
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id)
-        self.shows_evidence = False  # whether the hypotheses stand under the story
+        self.shows_evidence = False  # whether the hypotheses stand under the narrative
         # Author, start and status of the run on screen, and whether its text has begun.
         self._shown_run: tuple[str, float, DiagnosisStatus, bool] | None = None
 
@@ -239,7 +239,7 @@ class DiagnosisView(Pane):
         if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
         others = [*unseen, *build_other_incidents(self.view, run, columns)]
-        rows += others  # above the story, whose length would push them out of sight
+        rows += others  # above the narrative, whose length would push them out of sight
         if diagnosis is not None:
             rows += build_narrative(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
         rows += self._build_contradiction(run, columns)
@@ -256,7 +256,7 @@ class DiagnosisView(Pane):
             rows += build_hypotheses(diagnosis, columns)
         if run.note and not is_model:
             rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
-        if diagnosis is not None and diagnosis.is_over and not others and not build_story(self.view).causes:
+        if diagnosis is not None and diagnosis.is_over and not others and not build_cluster_status(self.view).causes:
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.score is not None:
             label = line(("injected", "head"))
@@ -266,9 +266,9 @@ class DiagnosisView(Pane):
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
             text = "The diagnosis comes after your own answer."
-        elif build_story(self.view).state.harm is Harm.NONE:
+        elif build_cluster_status(self.view).state.harm is Harm.NONE:
             text = "No incident. One is diagnosed here as soon as it is detected."
-        elif build_story(self.view).is_unknown:
+        elif build_cluster_status(self.view).is_unknown:
             reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "the state is unknown")
             text = f"{reason[:1].upper()}{reason[1:]}. The diagnosis waits until the console can observe again."
         else:
@@ -334,7 +334,9 @@ class DiagnosisView(Pane):
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
-            cause = next((each for each in build_story(self.view).causes if each.incident.id == run.incident), None)
+            cause = next(
+                (each for each in build_cluster_status(self.view).causes if each.incident.id == run.incident), None
+            )
             if cause is not None and not cause.is_in_force:
                 return line(("recovering", "dim"))
             return line(("watching" if run.incident in self.view.causes else "ended", "dim"))
@@ -346,7 +348,7 @@ class DiagnosisView(Pane):
     def build_summary(self) -> list[Line]:
         run = find_shown_run(self.view)
         diagnosis = find_standing_diagnosis(self.view)
-        if build_story(self.view).is_unknown:
+        if build_cluster_status(self.view).is_unknown:
             return [line(("the state is unknown", "dim"))]
         if run is None:
             return [line((next(iter(list_unseen_faults(self.view)), "no incident to diagnose"), "dim"))]
@@ -379,7 +381,9 @@ def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return the headline of each other incident whose cause lasts; the worst one fills the pane."""
     others = [
-        c for c in build_story(view).causes if c.incident.sure and not c.is_over and c.incident.id != run.incident
+        c
+        for c in build_cluster_status(view).causes
+        if c.incident.sure and not c.is_over and c.incident.id != run.incident
     ]
     headlines = (f"{cause.diagnosis.headline}." for cause in others[-MAX_OTHER_INCIDENTS:])
     return [row for headline in headlines for row in _wrap_paragraph(headline, columns, "strong")]

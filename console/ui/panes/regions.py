@@ -7,6 +7,7 @@ from collections import Counter
 from textual.reactive import reactive
 
 from console.model.cluster import Cluster, PdRegion
+from console.model.cluster_status import build_cluster_status, judge_shown_regions
 from console.model.component import natural_sort_key
 from console.model.region_health import (
     FRESH_CHANGE_S,
@@ -19,7 +20,6 @@ from console.model.region_health import (
     name_store,
 )
 from console.model.standing_trouble import is_tombstone
-from console.model.story import build_story, judge_story_regions
 from console.model.text import pluralize
 from console.model.view import View
 from console.tikv.region_answers import format_key
@@ -66,7 +66,7 @@ class RegionTable(Listing):
         self._needs_legend = False
 
     def watch_view(self) -> None:
-        self.judged = judge_story_regions(self.view) if _has_list(self.view) else []
+        self.judged = judge_shown_regions(self.view) if _has_list(self.view) else []
         self.rebuild()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
@@ -155,13 +155,13 @@ class RegionTable(Listing):
 
 def _has_list(view: View) -> bool:
     """Return whether there is a list to show. In a replay an outdated one does not count."""
-    if build_story(view).is_unknown:
+    if build_cluster_status(view).is_unknown:
         return False
     return view.cluster.region_list.at is not None and (view.playback is None or is_list_current(view.cluster))
 
 
 def _explain_missing_list(view: View) -> str:
-    if build_story(view).is_unknown:
+    if build_cluster_status(view).is_unknown:
         return "The state of the regions is unknown, because the console cannot observe the cluster."
     if view.playback is not None:
         return "This record has no list of regions at this time. Records of older consoles seldom have one."
@@ -193,7 +193,7 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
     """Return the summary by store; of many stores the troubled ones, then those with the most leaders."""
     cluster = view.cluster
     known = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
-    lost = build_story(view).lost
+    lost = build_cluster_status(view).lost
     leaders = {name: 0 if name in lost else pd.leaders or 0 for name, pd in known.items()}
     ranked = sorted(known, key=lambda name: (name not in lost and known[name].state == "Up", -leaders[name]))
     shown = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key)

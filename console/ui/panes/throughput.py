@@ -8,10 +8,10 @@ from collections import Counter, deque
 from console.model.changed_copy import replace
 from console.model.client_account import find_telling_round
 from console.model.cluster import Cluster, Interval
+from console.model.cluster_status import build_cluster_status
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
-from console.model.story import build_story
 from console.model.text import format_duration, pluralize
 from console.ui.formatting import (
     LATENCY_NOISE,
@@ -93,7 +93,7 @@ class Throughput(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        course = build_story(view).course
+        course = build_cluster_status(view).course
         if not course.intervals or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("What clients get appears here.", "dim"))), Row(self._build_load_hint())]
         check = view.cluster.consistency
@@ -136,19 +136,19 @@ class Throughput(Pane):
 
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""
-        story = build_story(self.view)
-        usual = story.course.usual
+        status = build_cluster_status(self.view)
+        usual = status.course.usual
         rate = format_count(last.ops)
         if not usual:
             return line((rate, "strong"), f" {unit}")
         usual_rate = format_count(round_to_two_digits(usual))
-        if story.client_state is not None and story.course.present_loss is not None:
-            rate = format_count(round_to_two_digits(story.course.intervals[-1].ops))  # as in map and diagnosis
-            return line((f"{rate} of the usual {usual_rate} {unit}", HARM_TONES[story.client_state.harm]))
+        if status.client_state is not None and status.course.present_loss is not None:
+            rate = format_count(round_to_two_digits(status.course.intervals[-1].ops))  # as in map and diagnosis
+            return line((f"{rate} of the usual {usual_rate} {unit}", HARM_TONES[status.client_state.harm]))
         if is_catching_up(last.ops, usual):
             word = (
                 "catching up"
-                if story.course.losses and story.course.losses[-1].ended > last.t - CHART_REACH_S
+                if status.course.losses and status.course.losses[-1].ended > last.t - CHART_REACH_S
                 else "now"
             )
             return line(f"{word} at {rate} {unit}", (f", usually {usual_rate}", "dim"))
@@ -228,7 +228,7 @@ class Throughput(Pane):
         return [line(("errors in the client's log: ", "dim"), (words, "warn"))] if counts else []
 
     def build_summary(self) -> list[Line]:
-        course = build_story(self.view).course
+        course = build_cluster_status(self.view).course
         first, *rest = self._list_figures()
         spark = line(*draw_throughput_line(course, self.view.now, SPARKLINE_WIDTH), " ") if course.intervals else ()
         check = self.view.cluster.consistency

@@ -10,9 +10,9 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from console.model.cluster import name_vantage
+from console.model.cluster_status import build_cluster_status
 from console.model.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
 from console.model.incident import Vantage
-from console.model.story import build_story
 from console.model.text import format_duration
 from console.model.view import Timer, View
 from console.ui.formatting import format_seconds
@@ -44,7 +44,7 @@ class Lane(NamedTuple):
 
 def list_shown_timers(view: View) -> list[Timer]:
     """Return the timers that run, or else the newest. While the state is unknown, only those of injected faults."""
-    timers = [timer for timer in view.timers if timer.injection or not build_story(view).is_unknown]
+    timers = [timer for timer in view.timers if timer.injection or not build_cluster_status(view).is_unknown]
     return [timer for timer in timers if timer.running] or timers[-1:]
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from textual import events
 
 from console.model.ailments import Links
+from console.model.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import list_components
 from console.model.standing_trouble import find_troubles
-from console.model.story import build_story
 from console.model.text import pluralize
 from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
@@ -123,7 +123,7 @@ class Topology(TopologyTable):
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
             parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
-        elif not build_story(self.view).is_unknown and (troubles := find_troubles(self.view.cluster)):
+        elif not build_cluster_status(self.view).is_unknown and (troubles := find_troubles(self.view.cluster)):
             parts.append(line(("▲ ", "warn"), (troubles[0].text, "t")))
         states = {node.get_link_state(link) for node in content.nodes for link in Links}
         legend = [*(LINK_MARKS[state] for state in LINK_MARKS if state in states)]
@@ -137,6 +137,6 @@ class Topology(TopologyTable):
         return join_parts(parts, self.body_width - 2, ("  ", "t"))
 
     def build_summary(self) -> list[Line]:
-        ailments = build_story(self.view).ailments
+        ailments = build_cluster_status(self.view).ailments
         ailing = [line(choose_ailment_glyph(each), f" {name} {each.word}") for name, each in ailments.items()]
         return [self.build_staleness(), *ailing] if ailing else super().build_summary()

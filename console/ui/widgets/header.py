@@ -9,7 +9,7 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.model.story import Harm, build_story
+from console.model.cluster_status import Harm, build_cluster_status
 from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, round_to_two_digits, shorten_number
 from console.ui.host import BLANK_VIEW
@@ -93,7 +93,7 @@ def _build_mode(view: View) -> Part:
 
 def _build_state(view: View) -> Line:
     """Return the state of the cluster. While somebody is to find the fault, only what clients and data suffer."""
-    state = build_story(view).state
+    state = build_cluster_status(view).state
     if view.is_opinion_hidden and state.harm < Harm.SLOWED:
         return ()
     style = "chip-quiet" if state.harm is Harm.NONE else f"chip-{HARM_TONES[state.harm]}"
@@ -117,8 +117,8 @@ def _build_load(view: View) -> Line:
 
     The servers' counters lag behind a stall, so they are left out then.
     """
-    story = build_story(view)
-    if story.course.is_by_reads and story.client_state is not None:
+    status = build_cluster_status(view)
+    if status.course.is_by_reads and status.client_state is not None:
         return ()
     last = find_last_interval(view)
     state = find_load_state(view)

@@ -75,17 +75,17 @@ def find_seconds(pattern: str, text: str) -> int | None:
 
 
 def check_frame(header: str, topology: str, throughput: str, timer: str, diagnosis: str, faults: str) -> None:
-    story = read_body(diagnosis)
+    narrative = read_body(diagnosis)
     check_faults(header, topology, timer, faults)
     if "STATE UNKNOWN" in header:
         assert not re.search("[✖‖×≈%▲┃?]", read_body(topology))
-        assert not re.search(r"tikv\d|pd\d", story)
+        assert not re.search(r"tikv\d|pd\d", narrative)
         assert "seen: " not in timer
         return
     if "CLIENTS WAIT LONGER" in header and timer.count("to detect") == 1 and "in effect" in faults:
         assert not re.search(r"clients [╌ ]*not yet", timer)
     if "RECOVERING" in header:
-        assert "No incident" not in story
+        assert "No incident" not in narrative
     if "STALLED" in header or "MAJORITY LOST" in header:
         assert not re.search(" (info|warning) ", diagnosis.splitlines()[0])
     if re.search("SLOWED|WAIT LONGER| LOST", header):
@@ -94,24 +94,24 @@ def check_frame(header: str, topology: str, throughput: str, timer: str, diagnos
         assert f" {rate[1]} of the usual" in throughput
     stalled_s = find_seconds(r"clients stalled for (\d+) s", header)
     assert find_seconds(r"clients: stalled for (\d+) s", topology) == stalled_s
-    if (told_s := find_seconds(r"Clients have been stalled for (\d+) s", story)) is not None and told_s > 1:
+    if (told_s := find_seconds(r"Clients have been stalled for (\d+) s", narrative)) is not None and told_s > 1:
         assert stalled_s is not None
         assert abs(stalled_s - told_s) <= 1
     if stalled_s is not None:
         assert throughput.splitlines()[2].rstrip("│ ").endswith("░"), "the chart ends in its loss"
-        assert "keep their speed" not in story
+        assert "keep their speed" not in narrative
     if "HEALTHY" in header:
         assert not re.search("[✖‖×≈%▲┃]", read_body(topology))
         assert "of the usual" not in throughput
-        assert not re.search(r"has been| ago |have been", story)
+        assert not re.search(r"has been| ago |have been", narrative)
     elif "RECOVERING" not in header:
-        assert "No incident." not in story
+        assert "No incident." not in narrative
     for pattern, word in WORD_BY_HEADLINE.items():
-        for name in re.findall(pattern, story):
+        for name in re.findall(pattern, narrative):
             assert word in read_box(topology, name)
-    if "Nothing seen yet" in story:
+    if "Nothing seen yet" in narrative:
         assert "not detected yet" in read_body(timer)
-    if "PD calls it" in story and "FAULT LIVE" in header and timer.count("to detect") == 1:
+    if "PD calls it" in narrative and "FAULT LIVE" in header and timer.count("to detect") == 1:
         assert not re.search(r"PD noticed [╌ ]*not yet", timer)
 
 

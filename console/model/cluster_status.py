@@ -1,6 +1,6 @@
-"""The story that a view tells: its causes, the ailing components, the clients' course, and the one state of it all.
+"""The status of the cluster in a view: its open causes, unhealthy components and throughput, and its one state.
 
-The header, every pane and the regions all draw from the same story, so that none of them contradicts another.
+The header, every pane and the regions all draw from it, so that none of them contradicts another.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class OpenCause:
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class ClusterStatus:
     """All that the panes say about a view."""
 
     causes: tuple[OpenCause, ...]
@@ -73,7 +73,7 @@ class Story:
     client_state: State | None  # None while no measured client suffers
     state: State
     lost: frozenset[str]  # the servers that take no part in their Raft groups
-    is_unknown: bool  # the console cannot observe the cluster, so the story has no cause and no ailment
+    is_unknown: bool  # the console cannot observe the cluster, so it names no cause and no unhealthy component
 
     def raise_severity(self, severity: str) -> str:
         """Return the severity of the gravest open cause, which is never below the state."""
@@ -84,16 +84,16 @@ class Story:
         return severity
 
 
-class _LastStory:
-    """The story that was built last: every pane asks for that of the same view."""
+class _LastStatus:
+    """The status that was built last: every pane asks for that of the same view."""
 
-    told: tuple[View, Story] | None = None
+    built: tuple[View, ClusterStatus] | None = None
 
 
-def build_story(view: View) -> Story:
-    """Return the story of a view."""
-    if _LastStory.told is not None and _LastStory.told[0] is view:
-        return _LastStory.told[1]
+def build_cluster_status(view: View) -> ClusterStatus:
+    """Return the status of the cluster in a view."""
+    if _LastStatus.built is not None and _LastStatus.built[0] is view:
+        return _LastStatus.built[1]
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
     ailments = {} if is_unknown else _find_ailments(view.cluster, causes)
@@ -105,14 +105,14 @@ def build_story(view: View) -> Story:
         for name, ailment in ailments.items()
         if (ailment.is_lost and ailment.is_sure) or is_unable_to_lead(view.cluster, name)
     )
-    story = Story(causes, ailments, course, client_state, state, lost, is_unknown)
-    _LastStory.told = (view, story)
-    return story
+    status = ClusterStatus(causes, ailments, course, client_state, state, lost, is_unknown)
+    _LastStatus.built = (view, status)
+    return status
 
 
-def judge_story_regions(view: View) -> list[RegionHealth]:
-    """Judge the regions of a view: a store that its story has lost leads none, whatever PD still lists."""
-    return judge_regions(view.cluster, build_story(view).lost)
+def judge_shown_regions(view: View) -> list[RegionHealth]:
+    """Judge the regions of a view: a store that counts as lost leads none, whatever PD still lists."""
+    return judge_regions(view.cluster, build_cluster_status(view).lost)
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
