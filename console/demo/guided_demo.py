@@ -426,7 +426,7 @@ class GuidedDemo:
         """Return what is wrong with each server, or else the state of the cluster as the header has it."""
         view = self._session.view()
         status = build_cluster_status(view)
-        words = {name: f"{each.word} {each.detail}".strip() for name, each in status.ailments.items()}
+        words = {name: f"{each.word} {each.detail}".strip() for name, each in status.unhealthy_components.items()}
         healths = (health for role in SERVER_ROLES for health in judge_components(view.cluster, role))
         words |= {health.name: health.why for health in healths if not health.well}
         return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.words

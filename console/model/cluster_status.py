@@ -9,13 +9,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 
-from .ailments import DEAD, RECOVERING, STOPPING, UNSEEN, Ailment, get_ailment, read_ailment
 from .client_account import build_account
 from .client_course import ClientCourse, trace_clients
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
 from .component_health import is_unable_to_lead, judge_components
+from .component_status import (
+    DEAD,
+    RECOVERING,
+    STOPPING,
+    UNSEEN,
+    ComponentStatus,
+    get_status_under_fault,
+    read_component_status,
+)
 from .consistency import Verdict
 from .diagnosis import SEVERITIES, Diagnosis
 from .fault import InjectionState
@@ -68,7 +76,7 @@ class ClusterStatus:
     """All that the panes say about a view."""
 
     causes: tuple[OpenCause, ...]
-    ailments: Mapping[str, Ailment]  # by component; one that is well has none
+    unhealthy_components: Mapping[str, ComponentStatus]  # by component; one that is well has none
     course: ClientCourse
     client_state: State | None  # None while no measured client suffers
     state: State
@@ -96,16 +104,16 @@ def build_cluster_status(view: View) -> ClusterStatus:
         return _LastStatus.built[1]
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
-    ailments = {} if is_unknown else _find_ailments(view.cluster, causes)
+    unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
     course = trace_clients(view.cluster, view.incidents)
     client_state = None if is_unknown else _judge_clients(view.cluster, course, causes)
-    state = _judge_state(view, causes, ailments, client_state)
+    state = _judge_state(view, causes, unhealthy_components, client_state)
     lost = frozenset(
         name
-        for name, ailment in ailments.items()
-        if (ailment.is_lost and ailment.is_sure) or is_unable_to_lead(view.cluster, name)
+        for name, component_status in unhealthy_components.items()
+        if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
     )
-    status = ClusterStatus(causes, ailments, course, client_state, state, lost, is_unknown)
+    status = ClusterStatus(causes, unhealthy_components, course, client_state, state, lost, is_unknown)
     _LastStatus.built = (view, status)
     return status
 
@@ -136,39 +144,45 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
     return tuple(causes)
 
 
-def _find_ailments(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, Ailment]:
-    """Return the ailments: a diagnosis where one names the component, else what the component shows itself."""
+def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:
+    """Return the status of each unhealthy component: a diagnosis that names it, else what it shows itself."""
     healths = (health for role in SERVER_ROLES for health in judge_components(cluster, role, voters=False))
-    shown = {health.name: ailment for health in healths if (ailment := read_ailment(cluster, health)) is not None}
-    ailments = dict(shown)
+    shown = {
+        health.name: component_status
+        for health in healths
+        if (component_status := read_component_status(cluster, health)) is not None
+    }
+    unhealthy_components = dict(shown)
     # Later entries win: a cause that lasts over one that has ended, and a sure one over a suspicion.
     for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
         diagnosis = cause.diagnosis
         for name in cause.incident.components or diagnosis.component.split(","):
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
                 continue  # it is the data, the host, or PD as a whole
-            ailment = _choose_ailment(cause, name, shown.get(name))
-            if diagnosis.fault in _ORDERLY_ENDS and ailment.is_lost and _is_running(cluster, name):
-                ailment = STOPPING
-            ailments[name] = ailment if cause.incident.sure else replace(ailment, is_sure=False)
-    return ailments
+            component_status = _choose_status(cause, name, shown.get(name))
+            if diagnosis.fault in _ORDERLY_ENDS and component_status.is_lost and _is_running(cluster, name):
+                component_status = STOPPING
+            unhealthy_components[name] = (
+                component_status if cause.incident.sure else replace(component_status, is_sure=False)
+            )
+    return unhealthy_components
 
 
 def _is_running(cluster: Cluster, name: str) -> bool:
     return name in cluster.instances and cluster.instances[name].state == "running"
 
 
-def _choose_ailment(cause: OpenCause, name: str, shown: Ailment | None) -> Ailment:
+def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -> ComponentStatus:
     if cause.is_over:
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
     if fault == FaultWord.QUORUM_LOSS:  # the further hypotheses name the fault of each component
         fault = next((each.fault for each in cause.diagnosis.hypotheses if each.component == name), fault)
-    ailment = get_ailment(fault)
+    component_status = get_status_under_fault(fault)
     is_named = fault not in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS)
-    if shown is not None and (not is_named or (shown is DEAD and not ailment.is_lost)):
+    if shown is not None and (not is_named or (shown is DEAD and not component_status.is_lost)):
         return shown
-    return ailment
+    return component_status
 
 
 def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[OpenCause]) -> State | None:
@@ -185,7 +199,10 @@ def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[Open
 
 
 def _judge_state(
-    view: View, causes: Sequence[OpenCause], ailments: Mapping[str, Ailment], client_state: State | None
+    view: View,
+    causes: Sequence[OpenCause],
+    unhealthy_components: Mapping[str, ComponentStatus],
+    client_state: State | None,
 ) -> State:
     """Return the worst that holds."""
     check = view.cluster.consistency
@@ -199,7 +216,7 @@ def _judge_state(
         return State(Harm.STALLED, "majority lost")
     if client_state is not None:
         return client_state
-    if words := _describe_ailing(view.cluster, ailments):
+    if words := _describe_unhealthy(view.cluster, unhealthy_components):
         return State(Harm.DEGRADED, words)
     if causes and all(cause.is_over and not cause.is_in_force for cause in causes):
         return State(Harm.RECOVERING, "recovering")
@@ -208,10 +225,14 @@ def _judge_state(
     return State(Harm.NONE, "healthy")
 
 
-def _describe_ailing(cluster: Cluster, ailments: Mapping[str, Ailment]) -> str:
-    """Return the worst ailments of servers in words, as in `2 stores lost`; empty if no server ails."""
-    present = {name: ailment for name, ailment in ailments.items() if not ailment.is_over}
-    sure = {name for name, ailment in present.items() if ailment.is_sure}
+def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> str:
+    """Return the worst statuses of servers in words, as in `2 stores lost`; empty if no server is unhealthy."""
+    present = {
+        name: component_status
+        for name, component_status in unhealthy_components.items()
+        if not component_status.is_over
+    }
+    sure = {name for name, component_status in present.items() if component_status.is_sure}
     groups = {"lost": {name for name in sure if present[name].is_lost}, "impaired": sure, "suspect": set(present)}
     roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
     for word, names in groups.items():

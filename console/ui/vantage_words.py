@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from console.model.ailments import FROZEN, Ailment, LinkState
 from console.model.cluster import Cluster, Instance, PdStore, Probe
 from console.model.cluster_status import build_cluster_status
 from console.model.component import Role
 from console.model.component_health import Condition, judge_component, judge_components
+from console.model.component_status import FROZEN, ComponentStatus, LinkState
 from console.model.observation import Reach
 from console.model.view import View
 
@@ -106,26 +106,26 @@ def count_healthy_votes(name: str, cluster: Cluster) -> Span:
     return (f"{good} of {len(votes)}", tone)
 
 
-def choose_ailment_tone(ailment: Ailment) -> str:
-    """Return the style of an ailment."""
-    if ailment.is_over:
+def choose_status_tone(component_status: ComponentStatus) -> str:
+    """Return the style of a status."""
+    if component_status.is_over:
         return "info"
-    is_cut = ailment.link_state in (LinkState.CUT, LinkState.UNUSED)
-    return "bad" if is_cut and ailment.is_sure else "warn"
+    is_cut = component_status.link_state in (LinkState.CUT, LinkState.UNUSED)
+    return "bad" if is_cut and component_status.is_sure else "warn"
 
 
-def choose_ailment_glyph(ailment: Ailment) -> Span:
-    """Return the glyph of an ailment, which tells it without colour too."""
-    tone = choose_ailment_tone(ailment)
+def choose_status_glyph(component_status: ComponentStatus) -> Span:
+    """Return the glyph of a status, which tells it without colour too."""
+    tone = choose_status_tone(component_status)
     glyph = {"bad": "✖", "warn": "▲", "info": "○"}[tone]
-    return ("‖" if ailment.word == FROZEN.word else glyph, tone)
+    return ("‖" if component_status.word == FROZEN.word else glyph, tone)
 
 
 def choose_glyph(view: View, name: str) -> Span:
-    """Return the glyph for a server: that of its ailment, else whether it is known to be well."""
+    """Return the glyph for a server: that of its status, else whether it is known to be well."""
     status = build_cluster_status(view)
-    if (ailment := status.ailments.get(name)) is not None:
-        return choose_ailment_glyph(ailment)
+    if (component_status := status.unhealthy_components.get(name)) is not None:
+        return choose_status_glyph(component_status)
     if name in view.cluster.members:
         role = Role.PD
     else:

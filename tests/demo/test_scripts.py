@@ -9,8 +9,8 @@ import pytest
 
 from console.demo.script import ChapterAct, ScriptError, load_scripts, read_script
 from console.demo.tape.virtual_session import play_demo
-from console.model.ailments import UNSEEN
 from console.model.cluster_status import build_cluster_status
+from console.model.component_status import UNSEEN
 from console.session.game_master import GAME_MASTER as GAME_MASTER
 from console.ui.closing_card import ClosingCard
 from tests.faults.fixtures import KINDS
@@ -81,7 +81,7 @@ def test_a_fault_that_ends_by_itself_is_over_in_every_view() -> None:
     assert re.search(r"rolling-restart 3 servers \d+ s 0.0 s over before PD noticed", card), card
     assert "checked throughout the fault" in card
     assert not [event for event in frames[-1].timeline if "its fault lasts" in event.text]
-    assert not [view for view in frames if UNSEEN in build_cluster_status(view).ailments.values()]
+    assert not [view for view in frames if UNSEEN in build_cluster_status(view).unhealthy_components.values()]
 
 
 def test_every_kind_that_is_asked_for_exists() -> None:

@@ -1,4 +1,4 @@
-"""Test the map of the cluster on simulated faults: which store ails, how, and on which links."""
+"""Test the map of the cluster on simulated faults: which store is unhealthy, how, and on which links."""
 
 from __future__ import annotations
 

@@ -19,14 +19,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from console.model.ailments import Links, LinkState
+from console.model.component_status import Links, LinkState
 from console.ui.styled_text import Line, Span, clip, cut, measure_width, wrap
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
 from .cell_grid import CELL_SIZES, draw_cells, fit_grid
 from .nodes import EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
 
-MIN_BOX_WIDTH = 12  # the longest word of an ailment between two walls
+MIN_BOX_WIDTH = 12  # the longest word of a status between two walls
 MAX_BOX_WIDTH = 48
 MIN_GAP = 1  # for the mark of a link
 GOOD_GAP = 3
@@ -42,7 +42,7 @@ RAIL_COLUMNS = 2  # for the links of the second row to PD
 RING_TITLE = " links between stores "
 RAIL_TITLE = " to PD "
 _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
-_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that ails, so that it stands out without colour too
+_HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without colour too
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,8 +239,8 @@ def _mark_peer_link(canvas: Canvas, content: MapContent, left: Node, right: Node
 
 
 def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *, is_last: bool) -> None:
-    is_ailing = node.ailment is not None and not node.ailment.is_over
-    walls = _HEAVY_WALLS if is_ailing else _PLAIN_WALLS
+    is_unhealthy = node.component_status is not None and not node.component_status.is_over
+    walls = _HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS
     top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = tuple(walls)
     inside = plan.width - 2
     name = node.stores[0]

@@ -6,7 +6,6 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from console.model.ailments import UNSEEN, Ailment, Links, LinkState
 from console.model.cluster import Cluster
 from console.model.cluster_status import ClusterStatus, build_cluster_status, judge_shown_regions
 from console.model.component import Role, natural_sort_key
@@ -17,6 +16,7 @@ from console.model.component_health import (
     list_components,
     list_plain_servers,
 )
+from console.model.component_status import UNSEEN, ComponentStatus, Links, LinkState
 from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
 from console.model.text import pluralize
 from console.model.view import View
@@ -24,12 +24,12 @@ from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import HARM_TONES, LoadState, find_load_state
 from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width
-from console.ui.vantage_words import choose_ailment_glyph, choose_ailment_tone
+from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 
 from .canvas import INJECTED_MARK
 
 MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
-MAX_COUNTED_WORD = 8  # characters of an ailment that leave room for a count in the narrowest box
+MAX_COUNTED_WORD = 8  # characters of a status that leave room for a count in the narrowest box
 _MAX_COUNTED_CELLS = 120  # more than a box can show
 LEADER_CELL: Span = ("★", "accent")
 NEW_LEADER_CELL: Span = ("★", "chip-info")
@@ -48,20 +48,20 @@ class Node:
     title: str
     stores: tuple[str, ...]
     cells: tuple[Span, ...]  # one for each region, or in a group for each store, the most telling first
-    status: Span  # its ailment, or how much it leads
+    status: Span  # its status, or how much it leads
     detail: Span
-    ailment: Ailment | None = None  # the worst of its stores
+    component_status: ComponentStatus | None = None  # the worst of its stores
     is_injected: bool = False
     is_selected: bool = False
 
     @property
     def tone(self) -> str:
         """The style of its frame."""
-        return "dim" if self.ailment is None else choose_ailment_tone(self.ailment)
+        return "dim" if self.component_status is None else choose_status_tone(self.component_status)
 
     def get_link_state(self, link: Links) -> LinkState:
         """Return the state of one of its links."""
-        return LinkState.WELL if self.ailment is None else self.ailment.get_link_state(link)
+        return LinkState.WELL if self.component_status is None else self.component_status.get_link_state(link)
 
     def build_title(self, room: int) -> Line:
         """Return its name in so many cells, with the mark of an injection. A long name keeps its end."""
@@ -86,8 +86,8 @@ class Label:
 
     name: str
     text: Line
-    ailment: Ailment | None
-    is_notable: bool  # it ails, leads, is selected or has a fault, so it is the last to be left out
+    component_status: ComponentStatus | None
+    is_notable: bool  # it is unhealthy, leads, is selected or has a fault, so it is the last to be left out
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +109,13 @@ class MapContent:
         )
 
 
-def _name_ailment(ailment: Ailment) -> Span:
-    return (ailment.word if ailment.is_sure or ailment is UNSEEN else f"{ailment.word}?", choose_ailment_tone(ailment))
+def _name_status(component_status: ComponentStatus) -> Span:
+    return (
+        component_status.word
+        if component_status.is_sure or component_status is UNSEEN
+        else f"{component_status.word}?",
+        choose_status_tone(component_status),
+    )
 
 
 def find_worse_link(left: Node, right: Node) -> LinkState:
@@ -129,7 +134,7 @@ def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str
             pieces.append(("", line((f" +{len(labels) - len(kept)}", "dim"))))
         if len(kept) <= 1 or sum(measure_width(text) for _, text in pieces[1:]) <= room:
             return pieces[1:]
-        kept.remove(min(reversed(kept), key=lambda label: (label.ailment is not None, label.is_notable)))
+        kept.remove(min(reversed(kept), key=lambda label: (label.component_status is not None, label.is_notable)))
 
 
 class MapReader:
@@ -173,28 +178,28 @@ class MapReader:
         )
 
     def _build_label(self, name: str, health: ComponentHealth | None) -> Label:
-        ailment = self._status.ailments.get(name)
+        component_status = self._status.unhealthy_components.get(name)
         is_leader = name == self._cluster.leader and name not in self._status.lost
-        if ailment is not None:
-            glyph = choose_ailment_glyph(ailment)
+        if component_status is not None:
+            glyph = choose_status_glyph(component_status)
         elif self._status.is_unknown or (health is not None and health.condition is Condition.UNKNOWN):
             glyph = UNKNOWN_GLYPH
         else:
             glyph = LEADER_CELL if is_leader else _WELL_GLYPH
-        word = () if ailment is None else (" ", _name_ailment(ailment))
+        word = () if component_status is None else (" ", _name_status(component_status))
         mark = INJECTED_MARK if name in self._injected else ""
         text = line(glyph, " ", (name, "selected" if name == self._selected else "t"), mark, *word)
-        return Label(name, text, ailment, is_leader or bool(mark) or name == self._selected)
+        return Label(name, text, component_status, is_leader or bool(mark) or name == self._selected)
 
     def _build_nodes(self, max_nodes: int) -> list[Node]:
         """Return a node for each group. If they are too many, those without any news share the last node."""
         stores = list_components(self._cluster, Role.STORE, voters=False)
         groups = _group_stores(self._cluster, stores)
         if len(groups) > max_nodes:
-            notable = {*self._status.ailments, *self._injected, self._selected}
-            ailing = self._status.ailments.keys()
+            notable = {*self._status.unhealthy_components, *self._injected, self._selected}
+            unhealthy = self._status.unhealthy_components.keys()
             ranked = sorted(
-                groups, key=lambda title: (ailing.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
+                groups, key=lambda title: (unhealthy.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
             )
             shown = set(ranked[: max_nodes - 1])
             others = [name for title in ranked[max_nodes - 1 :] for name in groups[title]]
@@ -205,13 +210,17 @@ class MapReader:
         ]
 
     def _build_store(self, name: str) -> Node:
-        ailment = self._status.ailments.get(name)
+        component_status = self._status.unhealthy_components.get(name)
         cells = () if self._status.is_unknown else self._list_region_cells(name)
         store = self._cluster.stores.get(name)
         pd = store.pd if store is not None else None
-        if ailment is not None:
-            status = _name_ailment(ailment)
-            detail = (ailment.detail, choose_ailment_tone(ailment)) if ailment.detail else ("", "dim")
+        if component_status is not None:
+            status = _name_status(component_status)
+            detail = (
+                (component_status.detail, choose_status_tone(component_status))
+                if component_status.detail
+                else ("", "dim")
+            )
         elif self._status.is_unknown or pd is None:
             status = ("unknown", "dim")
             detail = ("", "dim")
@@ -222,7 +231,9 @@ class MapReader:
             if HOT_CELL in cells:
                 detail = ("hot region", HOT_CELL[1])
         is_injected = name in self._injected
-        return Node(clean_text(name), (name,), cells, status, detail, ailment, is_injected, name == self._selected)
+        return Node(
+            clean_text(name), (name,), cells, status, detail, component_status, is_injected, name == self._selected
+        )
 
     def _list_region_cells(self, name: str) -> tuple[Span, ...]:
         """Return a cell for each region. A region has the same place in every store, so its leader is seen to move."""
@@ -249,18 +260,24 @@ class MapReader:
         return LOST_LEADER_CELL if pd is not None and pd.id == health.region.leader else FOLLOWER_CELL
 
     def _build_group(self, title: str, names: list[str]) -> Node:
-        ailments = self._status.ailments
-        ailing = sorted((name for name in names if name in ailments), key=lambda name: _rank_ailment(ailments[name]))
+        unhealthy_components = self._status.unhealthy_components
+        unhealthy = sorted(
+            (name for name in names if name in unhealthy_components),
+            key=lambda name: _rank_status(unhealthy_components[name]),
+        )
         well_glyph = UNKNOWN_GLYPH if self._status.is_unknown else _WELL_GLYPH
-        cells = (*(choose_ailment_glyph(ailments[name]) for name in ailing), *[well_glyph] * (len(names) - len(ailing)))
-        worst = ailments[ailing[0]] if ailing else None
+        cells = (
+            *(choose_status_glyph(unhealthy_components[name]) for name in unhealthy),
+            *[well_glyph] * (len(names) - len(unhealthy)),
+        )
+        worst = unhealthy_components[unhealthy[0]] if unhealthy else None
         status: Span = (pluralize(len(names), "store"), "dim")
         detail: Span = ("unknown" if self._status.is_unknown else "", "dim")
         if worst is not None:
-            word, tone = _name_ailment(worst)
-            alike = sum(ailments[name].word == worst.word for name in ailing)
+            word, tone = _name_status(worst)
+            alike = sum(unhealthy_components[name].word == worst.word for name in unhealthy)
             status = (f"{alike} {word}" if len(word) <= MAX_COUNTED_WORD or alike > 1 else word, tone)
-            detail = (clean_text(ailing[0]) + (f" +{len(ailing) - 1}" if ailing[1:] else ""), tone)
+            detail = (clean_text(unhealthy[0]) + (f" +{len(unhealthy) - 1}" if unhealthy[1:] else ""), tone)
         is_injected = not self._injected.isdisjoint(names)
         return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)
 
@@ -268,8 +285,12 @@ class MapReader:
         loads = list_components(self._cluster, Role.LOAD)
         mark = INJECTED_MARK if self._injected.intersection(loads) else ""
         head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
-        ailment = next((self._status.ailments[name] for name in loads if name in self._status.lost), None)
-        words = _describe_service(self._view, self._status) if ailment is None else _name_ailment(ailment)
+        component_status = next(
+            (self._status.unhealthy_components[name] for name in loads if name in self._status.lost), None
+        )
+        words = (
+            _describe_service(self._view, self._status) if component_status is None else _name_status(component_status)
+        )
         return join_parts([head, line(words)], 1000, (": ", "dim"))
 
 
@@ -277,8 +298,8 @@ def _describe_leaders(count: int | None) -> str:
     return "" if count is None else pluralize(count, "leader")
 
 
-def _rank_ailment(ailment: Ailment) -> tuple[bool, bool, int]:
-    return ailment.is_over, not ailment.is_sure, ailment.link_state.value
+def _rank_status(component_status: ComponentStatus) -> tuple[bool, bool, int]:
+    return component_status.is_over, not component_status.is_sure, component_status.link_state.value
 
 
 def _group_stores(cluster: Cluster, stores: Sequence[str]) -> Mapping[str, list[str]]:

@@ -8,7 +8,7 @@ PD ● pd0 ★ pd1 ● pd2            peers
 
 from __future__ import annotations
 
-from console.model.ailments import Links
+from console.model.component_status import Links
 from console.ui.styled_text import clip, cut, measure_width
 
 from .canvas import LINE_STYLE, Canvas
@@ -17,7 +17,7 @@ from .nodes import MapContent, Node, join_labels
 LABEL_ROWS = 2  # for PD and for the clients
 MAX_WIDTH = 76
 MAX_TITLE_WIDTH = 16
-STATUS_WIDTH = 19  # an ailment with its detail
+STATUS_WIDTH = 19  # a status with its detail
 MIN_CELLS = 4
 _LEFT_RAIL = "├─"
 _RIGHT_RAILS = "─●──┤"
@@ -70,5 +70,5 @@ def _draw_box(canvas: Canvas, node: Node, left: int, y: int, width: int, title_w
     cells_width = inside - title_width - status_width - 2
     canvas.write(left + 2 + title_width, y, *node.fit_cells(cells_width))
     text, style = node.status
-    words = f"{text} {node.detail[0]}" if node.detail[0] and node.ailment is not None else text
+    words = f"{text} {node.detail[0]}" if node.detail[0] and node.component_status is not None else text
     canvas.write(left + 1 + inside - status_width, y, (clip(words, status_width), style))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from textual import events
 
-from console.model.ailments import Links
 from console.model.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import list_components
+from console.model.component_status import Links
 from console.model.standing_trouble import find_troubles
 from console.model.text import pluralize
 from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
@@ -22,7 +22,7 @@ from console.ui.cluster_map.nodes import (
 )
 from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line
-from console.ui.vantage_words import choose_ailment_glyph
+from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
 
 from .topology_table import TopologyTable
@@ -137,6 +137,8 @@ class Topology(TopologyTable):
         return join_parts(parts, self.body_width - 2, ("  ", "t"))
 
     def build_summary(self) -> list[Line]:
-        ailments = build_cluster_status(self.view).ailments
-        ailing = [line(choose_ailment_glyph(each), f" {name} {each.word}") for name, each in ailments.items()]
-        return [self.build_staleness(), *ailing] if ailing else super().build_summary()
+        unhealthy_components = build_cluster_status(self.view).unhealthy_components
+        unhealthy = [
+            line(choose_status_glyph(each), f" {name} {each.word}") for name, each in unhealthy_components.items()
+        ]
+        return [self.build_staleness(), *unhealthy] if unhealthy else super().build_summary()

@@ -1,0 +1,122 @@
+"""What is wrong with a component, in the few words that fit into its box on the map, and which of its links suffer."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum, Flag, auto
+
+from .cluster import Cluster
+from .component_health import ComponentHealth, Condition
+from .standing_trouble import is_joining
+from .vocabulary import FaultWord
+
+
+class Links(Flag):
+    """The links of a component, by what is at their other end."""
+
+    NONE = 0
+    PD = auto()
+    PEERS = auto()  # the others of its role
+    CLIENTS = auto()
+    ALL = PD | PEERS | CLIENTS
+
+
+class LinkState(Enum):
+    """The state of a link, the worst first."""
+
+    CUT = auto()
+    UNUSED = auto()  # the process at one end does not run
+    LOSSY = auto()
+    SLOW = auto()
+    WELL = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class ComponentStatus:
+    """The status of a component that is not healthy."""
+
+    word: str
+    detail: str = ""
+    links: Links = Links.NONE  # those that are in `link_state`
+    link_state: LinkState = LinkState.WELL
+    is_sure: bool = True
+    is_over: bool = False  # its cause has ended, and the component has not recovered yet
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the component takes no part in its Raft groups."""
+        return self.get_link_state(Links.PEERS) in (LinkState.CUT, LinkState.UNUSED)
+
+    def get_link_state(self, link: Links) -> LinkState:
+        """Return the state of one of the component's links."""
+        return self.link_state if link in self.links else LinkState.WELL
+
+
+def _down(word: str) -> ComponentStatus:
+    return ComponentStatus(word, links=Links.ALL, link_state=LinkState.UNUSED)
+
+
+DEAD = _down("dead")
+FROZEN = _down("frozen")
+SILENT = _down("silent")
+STOPPING = ComponentStatus("stopping")  # it was asked to end, and may still serve
+CUT_OFF = ComponentStatus("cut off", "entirely", Links.ALL, LinkState.CUT)
+IMPAIRED = ComponentStatus("impaired")  # also for every fault without a row below
+UNSEEN = ComponentStatus("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
+RECOVERING = ComponentStatus("recovering", is_over=True)
+# These two are no trouble, so they count like a cause that is over.
+JOINING = ComponentStatus("joining", is_over=True)
+LEAVING = ComponentStatus("leaving", is_over=True)
+_STATUS_BY_FAULT: Mapping[str, ComponentStatus] = {
+    FaultWord.KILL: DEAD,
+    FaultWord.CRASH: _down("crashed"),
+    FaultWord.CRASH_LOOP: _down("crash loop"),
+    FaultWord.STOP: _down("stopped"),
+    FaultWord.RESTART: _down("restarting"),
+    FaultWord.PLANNED: _down("replaced"),
+    FaultWord.PAUSE: FROZEN,
+    FaultWord.CLIENT_PAUSED: FROZEN,
+    FaultWord.PARTITION: CUT_OFF,
+    FaultWord.ISOLATE_PD: ComponentStatus("cut off", "from PD", Links.PD, LinkState.CUT),
+    FaultWord.ISOLATE_PEERS: ComponentStatus("cut off", "from peers", Links.PEERS, LinkState.CUT),
+    FaultWord.ONE_WAY: ComponentStatus("cut off", "one way", Links.PEERS, LinkState.CUT),
+    FaultWord.ISOLATE_CLIENTS: ComponentStatus("cut off", "from clients", Links.CLIENTS, LinkState.CUT),
+    FaultWord.DNS: ComponentStatus("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
+    FaultWord.LOSS: ComponentStatus("lossy", "network", Links.ALL, LinkState.LOSSY),
+    FaultWord.FLAPPING: ComponentStatus("flapping", "network", Links.ALL, LinkState.LOSSY),
+    FaultWord.LATENCY: ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
+    FaultWord.BANDWIDTH: ComponentStatus("throttled", "network", Links.ALL, LinkState.SLOW),
+    FaultWord.CPU: ComponentStatus("low on CPU"),
+    FaultWord.MEMORY: ComponentStatus("low on RAM"),
+    FaultWord.DISK_SLOW: ComponentStatus("slow disk"),
+    FaultWord.DISK_HANG: ComponentStatus("hung disk"),
+    FaultWord.DISK_FULL: ComponentStatus("disk full"),
+    FaultWord.LONG_ABSENCE: ComponentStatus("far behind"),
+    FaultWord.EVICTION: ComponentStatus("drained"),
+    FaultWord.STORE_LIMIT: ComponentStatus("limited"),
+    FaultWord.OVERLOAD: ComponentStatus("overloaded"),
+    FaultWord.HOT_KEYS: ComponentStatus("hot region"),
+    FaultWord.LEADER_TRANSFER: ComponentStatus("resigned"),
+}
+_STATUS_BY_STATE = {"exited": DEAD, "dead": DEAD, "removed": DEAD, "restarting": DEAD, "paused": FROZEN}
+
+
+def get_status_under_fault(fault: str) -> ComponentStatus:
+    """Return the status of a component with this diagnosis."""
+    return _STATUS_BY_FAULT.get(fault, IMPAIRED)
+
+
+def read_component_status(cluster: Cluster, health: ComponentHealth) -> ComponentStatus | None:
+    """Return the status that a component shows without any diagnosis; None if it is well."""
+    if health.condition is Condition.LEAVING:
+        return LEAVING
+    if not health.failing:
+        store = cluster.stores.get(health.name)
+        return JOINING if store is not None and is_joining(store.pd) else None
+    instance = cluster.instances.get(health.name)
+    if instance is not None and instance.state in _STATUS_BY_STATE:
+        return _STATUS_BY_STATE[instance.state]
+    if instance is not None and instance.networks == ():
+        return CUT_OFF
+    return SILENT if health.condition is Condition.LOST else IMPAIRED
