@@ -8,7 +8,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
-from console.model.client_account import MIN_USUAL_INTERVALS, RECENT_INTERVALS, USUAL_INTERVALS
+from console.model.client_stats import MIN_USUAL_INTERVALS, RECENT_INTERVALS, USUAL_INTERVALS
 from console.model.cluster import ClientComplaint, Cluster, Instance, Interval, Workload
 from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT

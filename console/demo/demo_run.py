@@ -16,7 +16,7 @@ from console.experiments.hardening import advise_on_outage
 from console.experiments.outage import describe_outage, summarize_outage
 from console.experiments.runs.experiment import create_run_id, write_run_files
 from console.faults.revert_procedure import find_worst_outcome
-from console.model.client_account import measure_read_stall
+from console.model.client_stats import measure_read_stall
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Revert
 from console.model.listed_rows import DEMO_TITLE_PREFIX

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from console.detect.symptoms import format_figure
-from console.model.client_account import (
+from console.model.client_stats import (
     MIN_NORMAL_SHARE,
     MIN_STALL_S,
     RECENT_INTERVALS,
-    ClientAccount,
-    LoadAccount,
-    ReadAccount,
+    ClientStats,
+    LoadStats,
+    ReadStats,
     Stall,
     Waits,
 )
@@ -20,17 +20,17 @@ OTHERS_NOT_MEASURED = "Other clients were not measured."
 _OWN_READS = "The console's own reads"
 
 
-def describe_account(account: ClientAccount, *, is_open: bool) -> str:
+def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
     """Return what clients feel now, or felt while an incident lasted."""
-    load = account.load
-    reads = account.reads
+    load = stats.load
+    reads = stats.reads
     has_reads_stall = reads is not None and reads.stall.has_happened
     if load is not None and load.is_by_client:
         sentences = [_describe_client(load, is_open=is_open)]
         if reads is not None and has_reads_stall and not load.stall.has_happened:  # its keys lie in other regions
             sentences.append(_describe_read_stall(reads, is_open=is_open))
-    elif load is not None and account.longer_stall_s is not None:
-        sentences = [_describe_counted_stall(load, account.longer_stall_s)]
+    elif load is not None and stats.longer_stall_s is not None:
+        sentences = [_describe_counted_stall(load, stats.longer_stall_s)]
         if reads is not None and has_reads_stall:
             sentences.append(_describe_read_stall(reads, is_open=is_open))
     elif reads is not None and has_reads_stall:
@@ -43,12 +43,12 @@ def describe_account(account: ClientAccount, *, is_open: bool) -> str:
     return " ".join(filter(None, sentences))
 
 
-def _describe_counted_stall(load: LoadAccount, stall_s: float) -> str:
+def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:
     counter = "TiDB's" if load.witness == "tidb" else "the stores'"
     return f"By {counter} counters, other clients stalled for about {format_duration(stall_s)}."
 
 
-def _describe_read_stall(reads: ReadAccount, *, is_open: bool) -> str:
+def _describe_read_stall(reads: ReadStats, *, is_open: bool) -> str:
     where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'sampled region')}"
     if is_open and reads.stall.present_s:
         return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {where}."
@@ -67,7 +67,7 @@ def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
     return f"{_OWN_READS} are served." if is_open else f"{_OWN_READS} did not stall."
 
 
-def _describe_counters(load: LoadAccount | None, *, is_open: bool) -> str:
+def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
     """Return a fall of the servers' counters, as the servers' figure; empty if they did not fall."""
     if load is None or not load.usual:
         return ""
@@ -79,7 +79,7 @@ def _describe_counters(load: LoadAccount | None, *, is_open: bool) -> str:
     return f"{counter} counters {verb} from {_format_rate(load.usual)} to {_format_rate(rate)} {unit}."
 
 
-def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
+def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
     who = "The check's clients" if load.witness == "check" else "Clients"
     latest = _format_rate(load.latest)
@@ -102,7 +102,7 @@ def _describe_client(load: LoadAccount, *, is_open: bool) -> str:
     return f"{who} keep their speed, at {latest} ops/s." if is_open else f"{who} kept their speed."
 
 
-def _describe_loss(load: LoadAccount, usual: float, *, is_open: bool) -> str:
+def _describe_loss(load: LoadStats, usual: float, *, is_open: bool) -> str:
     """Return the worst that the clients felt, and while the incident is open what they get now, as a predicate."""
     of_usual = f"of their usual {_format_rate(usual)} ops/s"
     lowest = _format_rate(load.lowest)

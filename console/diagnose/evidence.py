@@ -11,7 +11,7 @@ from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
-from console.model.client_account import MIN_USUAL_INTERVALS
+from console.model.client_stats import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding
-from console.model.client_account import ClientAccount, build_account
+from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
@@ -21,7 +21,7 @@ from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 
-from .client_words import describe_account
+from .client_words import describe_client_stats
 from .commands import fill_commands, find_component
 from .evidence import UNKNOWN_COMPONENT, list_findings, read_findings
 from .rules import is_stop_unsettled
@@ -111,8 +111,8 @@ def diagnose(
     headline = (signature.after if is_over else signature.during).format(**words)
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
-    account = build_account(cluster, incident.began, incident.ended)
-    clients = FELT_ELSEWHERE if is_felt_elsewhere else _tell_clients(incident, account, cluster.t)
+    stats = build_client_stats(cluster, incident.began, incident.ended)
+    clients = FELT_ELSEWHERE if is_felt_elsewhere else _tell_clients(incident, stats, cluster.t)
     sentences = (
         headline,
         *_tell_reasons(best, names, incident, cluster.traits.noun, signature.during),
@@ -134,18 +134,18 @@ def diagnose(
         commands=tuple(
             dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
         ),
-        severity=_judge_severity(best, incident, cluster, account, signature.severity),
+        severity=_judge_severity(best, incident, cluster, stats, signature.severity),
         risks=signature.risks,
         affected=incident.components,
         onset=incident.began if known_start is None else known_start,
         contest=None if is_over else find_contest(hypotheses),
         is_over=is_over,
-        stalled_s=None if account.stalled_s is None else round(account.stalled_s, 1),
+        stalled_s=None if stats.stalled_s is None else round(stats.stalled_s, 1),
         past_headline=signature.after.format(**words | {"lasted": LASTED_BLANK}),
     )
 
 
-def _judge_severity(best: Hypothesis, incident: Incident, cluster: Cluster, account: ClientAccount, usual: str) -> str:
+def _judge_severity(best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, usual: str) -> str:
     """Return the severity by what clients and data suffer.
 
     Args:
@@ -153,13 +153,13 @@ def _judge_severity(best: Hypothesis, incident: Incident, cluster: Cluster, acco
     """
     if _is_harmless(best, incident, cluster):
         return "info"
-    is_stalled = bool(account.stalled_s) and any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
+    is_stalled = bool(stats.stalled_s) and any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
     if is_stalled or best.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
         return "critical"
     if any(f.alone and f.symptom in CLIENT_SYMPTOMS for f in incident.findings):
         return "warning"
     may_yet_be_measured = cluster.t - incident.began < MOMENT_S and not incident.began_before_session
-    is_unmeasured = account.stalled_s is None and not may_yet_be_measured
+    is_unmeasured = stats.stalled_s is None and not may_yet_be_measured
     return "warning" if usual == "critical" and not is_unmeasured else usual
 
 
@@ -240,14 +240,14 @@ def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: 
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
 
 
-def _tell_clients(incident: Incident, account: ClientAccount, now: float) -> str:
+def _tell_clients(incident: Incident, stats: ClientStats, now: float) -> str:
     """Return what the clients feel now and felt at worst, as far as that was measured."""
     if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
         return "The throughput of that time is unknown." if incident.cause_ended else "The throughput is unknown."
     is_open = incident.ended is None
-    if is_open and now - incident.began < MOMENT_S and (account.load is None or not account.load.is_by_client):
+    if is_open and now - incident.began < MOMENT_S and (stats.load is None or not stats.load.is_by_client):
         return ""  # no stall can have been measured yet
-    return describe_account(account, is_open=is_open)
+    return describe_client_stats(stats, is_open=is_open)
 
 
 def _tell_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from console.model import measures
-from console.model.client_account import measure_present_stall
+from console.model.client_stats import measure_present_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
@@ -377,7 +377,7 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
 
 
 def is_load_heard(samples: Sequence[Sample]) -> bool:
-    """Return whether a load generator has told its own count, which is the best account of what clients felt."""
+    """Return whether a load generator has told its own count, which is the best source on what clients felt."""
     counted = [sample.counted_by for sample in samples if sample.ops is not None]
     return bool(counted) and all(witness == "client" for witness in counted)
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from console.model.client_account import measure_load_stall
+from console.model.client_stats import measure_load_stall
 from console.model.cluster import Interval
 from console.model.experiment import Sample
 from console.model.run_behaviour import format_number

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from statistics import median
 
-from .client_account import (
+from .client_stats import (
     MIN_NORMAL_SHARE,
     MIN_RESUMED_SHARE,
     MIN_STALL_S,

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 
-from .client_account import build_account
 from .client_course import ClientCourse, trace_clients
+from .client_stats import build_client_stats
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
@@ -193,7 +193,7 @@ def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[Open
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
         return State(Harm.SLOWED, f"{who} slowed")
-    if began is not None and build_account(cluster, began, None).is_slowed:
+    if began is not None and build_client_stats(cluster, began, None).is_slowed:
         return State(Harm.SLOWED, f"{who} wait longer")  # at the usual rate
     return None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .client_account import build_account
+from .client_stats import build_client_stats
 from .view import Timer, View
 
 UNANNOUNCED_PREFIX = "seen: "  # begins the title of a timer whose incident no injection explains
@@ -63,5 +63,5 @@ def build_outcome(timer: Timer, view: View) -> FaultOutcome:
 def _summarize_clients(timer: Timer, view: View) -> str:
     if timer.is_felt_elsewhere:
         return DURING_ANOTHER
-    account = timer.clients or build_account(view.cluster, timer.zero, None)
-    return account.summarize(is_final=not timer.running)
+    stats = timer.clients or build_client_stats(view.cluster, timer.zero, None)
+    return stats.summarize(is_final=not timer.running)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from .client_account import ClientAccount
+from .client_stats import ClientStats
 from .cluster import EMPTY_MAPPING, Cluster
 from .cluster_level import Level
 from .diagnosis import Diagnosis, DiagnosisRun
@@ -99,7 +99,7 @@ class Timer:
     kind: str = ""  # of the injected fault
     incident: str = ""  # its id, once there is one
     is_unnamed: bool = False  # the diagnosis of its incident is unknown, or not the injected fault
-    clients: ClientAccount | None = None  # what they felt; None while the timer runs
+    clients: ClientStats | None = None  # what they felt; None while the timer runs
     is_felt_elsewhere: bool = False  # what clients felt meanwhile belongs to another cause
 
     @property

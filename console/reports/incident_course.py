@@ -10,7 +10,7 @@ from statistics import median
 
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
-from console.model.client_account import ClientAccount, build_account
+from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster, Interval, name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Vantage
@@ -97,7 +97,7 @@ class IncidentReport:
     diagnosis: Diagnosis
     impact: ClientImpact | None
     injector: tuple[tuple[float, str], ...] = ()  # the injector's own records of that time, with the same times
-    account: ClientAccount = ClientAccount()  # noqa: RUF009 - it is frozen
+    stats: ClientStats = ClientStats()  # noqa: RUF009 - it is frozen
     platform: str = DOCKER  # the name of the platform's vantage point
 
 
@@ -135,7 +135,7 @@ def build_incident_report(
         diagnosis=found.diagnosis,
         impact=measure_impact(list_client_intervals(record), incident.began, incident.ended),
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
-        account=build_account(pipeline.cluster, incident.began, incident.ended),
+        stats=build_client_stats(pipeline.cluster, incident.began, incident.ended),
         platform=name_vantage(DOCKER, pipeline.cluster),
     )
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from console.diagnose.client_words import describe_account
+from console.diagnose.client_words import describe_client_stats
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
 from console.model.observation import DOCKER
@@ -111,8 +111,8 @@ def _build_summary(case: PostmortemCase) -> list[str]:
 def _build_impact(case: PostmortemCase) -> list[str]:
     lines = ["## Impact", ""]
     impact = case.report.impact if case.report is not None else None
-    if case.report is not None and impact is None and case.report.account.reads is not None:
-        return [*lines, describe_account(case.report.account, is_open=case.report.lasted_s is None), ""]
+    if case.report is not None and impact is None and case.report.stats.reads is not None:
+        return [*lines, describe_client_stats(case.report.stats, is_open=case.report.lasted_s is None), ""]
     if impact is None:
         return [*lines, "Not measured: no client's throughput was recorded around it.", ""]
     if impact.lost < 1 and not impact.errors:

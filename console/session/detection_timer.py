@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from console.diagnose.pipeline import JudgedIncident
 from console.diagnose.signatures import load_signatures
-from console.model.client_account import build_account
+from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.diagnosis import DiagnosisRun
@@ -233,7 +233,7 @@ def _add_client_lane(timer: Timer, earlier: Timer | None, cluster: Cluster) -> T
     times = [lanes[Vantage.WORKLOAD]]
     if earlier is not None and earlier.incident == timer.incident:
         times.append(dict(earlier.lanes).get(Vantage.WORKLOAD))
-    if timer.ended is None and not any(times) and build_account(cluster, timer.zero, None).is_slowed:
+    if timer.ended is None and not any(times) and build_client_stats(cluster, timer.zero, None).is_slowed:
         times.append(cluster.t)
     lanes[Vantage.WORKLOAD] = min((t for t in times if t is not None), default=None)
     return replace(timer, lanes=tuple(lanes.items()))
@@ -246,7 +246,7 @@ def _add_outcome(timer: Timer, cluster: Cluster) -> Timer:
     if timer.clients is not None:
         return timer
     end = max(timer.recovered or 0.0, timer.reverted or 0.0) or cluster.t
-    return replace(timer, clients=build_account(cluster, timer.zero, end))
+    return replace(timer, clients=build_client_stats(cluster, timer.zero, end))
 
 
 def _has_other_cause(judged: JudgedIncident, injection: Injection) -> bool:

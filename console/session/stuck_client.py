@@ -10,7 +10,7 @@ from collections.abc import Callable
 from statistics import fmean, median
 
 from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
-from console.model.client_account import MIN_USUAL_INTERVALS, USUAL_INTERVALS
+from console.model.client_stats import MIN_USUAL_INTERVALS, USUAL_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.component_health import judge_components

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import JudgedIncident
-from console.model.client_account import build_account
+from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster, name_vantage
 from console.model.cluster_level import Level, judge_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
@@ -246,7 +246,7 @@ class TicketKeeper:
 
         cluster = self._components.pipeline.cluster
         impact = None if cluster.workload.by_stores else measure_impact(cluster.workload.intervals, began, ended)
-        reads = build_account(cluster, began, ended).reads
+        reads = build_client_stats(cluster, began, ended).reads
         return format_end(ended - began, None if impact is None else impact.lost, reads.stall.total_s if reads else 0.0)
 
     async def _end_merged(self) -> None:

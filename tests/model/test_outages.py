@@ -1,12 +1,12 @@
-"""Test that an outage in several stretches is told as one, in the account and on the chart alike."""
+"""Test that an outage in several stretches is told as one, in the statistics and on the chart alike."""
 
 from __future__ import annotations
 
 import pytest
 
-from console.diagnose.client_words import describe_account
-from console.model.client_account import build_account, measure_read_stall
+from console.diagnose.client_words import describe_client_stats
 from console.model.client_course import trace_clients
+from console.model.client_stats import build_client_stats, measure_read_stall
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.reads import OwnReads, ReadRound
 
@@ -34,18 +34,18 @@ def build_cluster(percents):
 )
 def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
     cluster = build_cluster(percents)
-    account = build_account(cluster, len(CALM), cluster.t)
-    assert account.summarize() == summary
+    stats = build_client_stats(cluster, len(CALM), cluster.t)
+    assert stats.summarize() == summary
     charted_s = max(loss.stall.longest_s for loss in trace_clients(cluster, ()).losses)
-    assert charted_s == account.load.stall.longest_s
+    assert charted_s == stats.load.stall.longest_s
 
 
 def test_the_count_goes_on_in_the_second_stretch():
     cluster = build_cluster([0] * 9 + [40, 135, 60, 0])
-    account = build_account(cluster, len(CALM), None)
+    stats = build_client_stats(cluster, len(CALM), None)
     assert trace_clients(cluster, ()).present_loss.stall.present_s == 13
-    assert describe_account(account, is_open=True) == "Clients have been stalled for 13 s."
-    assert account.summarize(is_final=False) == "clients stalled 13 s or more, longest gap 9 s"
+    assert describe_client_stats(stats, is_open=True) == "Clients have been stalled for 13 s."
+    assert stats.summarize(is_final=False) == "clients stalled 13 s or more, longest gap 9 s"
 
 
 @pytest.mark.parametrize(("served_rounds", "longest_s"), [(1, 10), (2, 11), (3, 5)])
@@ -62,4 +62,4 @@ def test_a_later_incident_does_not_inherit_the_stall_of_a_load_that_has_ended():
     )
     rounds = tuple(ReadRound(1.0, 3, waited_s=t - 50 if 50 < t <= 60 else 0, t=t) for t in range(1, 151))
     cluster = Cluster(t=150.0, workload=Workload(intervals=intervals, by_stores=True), reads=OwnReads(rounds))
-    assert build_account(cluster, 85.0, 150.0).summarize() == "own reads did not stall"
+    assert build_client_stats(cluster, 85.0, 150.0).summarize() == "own reads did not stall"

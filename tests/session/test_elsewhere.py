@@ -14,7 +14,7 @@ import pytest
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
 from console.faults.revert_scheduler import OTHER_PROCESS_GRACE_S
-from console.model.client_account import ClientAccount
+from console.model.client_stats import ClientStats
 from console.model.cluster import Cluster
 from console.model.fault import Injection, InjectionEvent, InjectionState, Target
 from console.model.observation import LAB, Observation
@@ -108,7 +108,7 @@ async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here
     await here.theirs.move(theirs, InjectionEvent.RECOVERED)
     await here.actor.refresh()
     here.timing.update(here.actor.injections, (), None, Cluster())
-    assert here.timing.timer == replace(timer, reverted=NOW, ended=NOW, running=False, clients=ClientAccount())
+    assert here.timing.timer == replace(timer, reverted=NOW, ended=NOW, running=False, clients=ClientStats())
 
 
 async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:

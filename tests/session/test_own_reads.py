@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from console.model.client_account import measure_present_stall
+from console.model.client_stats import measure_present_stall
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

@@ -9,7 +9,7 @@ from statistics import median
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Witness
-from console.model.client_account import MAX_STALLED_SHARE, MIN_DELAY_MS, MIN_RESUMED_SHARE, MIN_SLOWDOWN
+from console.model.client_stats import MAX_STALLED_SHARE, MIN_DELAY_MS, MIN_RESUMED_SHARE, MIN_SLOWDOWN
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT

@@ -6,7 +6,7 @@ import math
 from collections import Counter, deque
 
 from console.model.changed_copy import replace
-from console.model.client_account import find_telling_round
+from console.model.client_stats import find_telling_round
 from console.model.cluster import Cluster, Interval
 from console.model.cluster_status import build_cluster_status
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from console.model.client_account import MIN_NORMAL_SHARE
 from console.model.client_course import ClientCourse, Loss
+from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
 from console.model.text import format_duration
 from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits

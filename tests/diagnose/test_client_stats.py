@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from console.cluster import fold
-from console.diagnose.client_words import NOT_MEASURED, describe_account
+from console.diagnose.client_words import NOT_MEASURED, describe_client_stats
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.client_account import build_account
+from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import READER, OwnReads, ReadRound
@@ -53,7 +53,7 @@ class UnheardClient:
         target = next(c for c in self.world.engine.containers.values() if c.service == component)
         undo = ACT_BY_NAME[act](self.world, [target], 1.0)
         self.world.advance(self.world.now + 24)
-        stalled_s = build_account(self.truth, began, self.observer.t).stalled_s
+        stalled_s = build_client_stats(self.truth, began, self.observer.t).stalled_s
         undo()
         self.world.advance(self.world.now + 5)
         return stalled_s
@@ -133,7 +133,7 @@ CALM = {t: {} for t in range(1, 41)}
     ],
 )
 def test_the_sentence_follows_the_rounds(rounds: dict[int, dict], sentence: str) -> None:
-    assert describe_account(build_account(fold_rounds(rounds), 10.0, 35.0), is_open=False) == sentence
+    assert describe_client_stats(build_client_stats(fold_rounds(rounds), 10.0, 35.0), is_open=False) == sentence
 
 
 def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
@@ -142,7 +142,10 @@ def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
         served = 0 if 20 <= t < 26 else 100
         tick = {"began": t - 1, "ended": t, "tested": 100, "served": served, "served_s": served * 0.004}
         cluster = fold(cluster, Observation(t, CHECK, "state", {"run": "a", "phase": "recording", "ticks": [tick]}))
-    assert describe_account(build_account(cluster, 18.0, 28.0), is_open=False) == "The check's clients stalled for 6 s."
+    assert (
+        describe_client_stats(build_client_stats(cluster, 18.0, 28.0), is_open=False)
+        == "The check's clients stalled for 6 s."
+    )
     assert (cluster.workload.witness, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
 
@@ -155,7 +158,7 @@ def test_a_client_that_has_ended_is_not_said_to_stall() -> None:
     ACT_BY_NAME["kill"](run.world, [next(c for c in run.world.engine.containers.values() if "ycsb" in c.name)], 1.0)
     run.world.advance(run.world.now + 20)
     assert run.pipeline.cluster.workload.intervals[-1].ops == 0
-    assert build_account(run.pipeline.cluster, began, None).stalled_s == 0
+    assert build_client_stats(run.pipeline.cluster, began, None).stalled_s == 0
 
 
 @pytest.mark.thorough
@@ -185,4 +188,4 @@ def test_one_late_scrape_does_not_hide_a_stall_from_the_counters() -> None:
     )
     rounds = tuple(ReadRound(1.0, 16, t=float(t)) for t in range(200, 247))
     cluster = Cluster(t=246.5, workload=Workload(intervals, by_stores=True), reads=OwnReads(rounds))
-    assert build_account(cluster, 212.0, 246.0).stalled_s == pytest.approx(22, abs=0.5)
+    assert build_client_stats(cluster, 212.0, 246.0).stalled_s == pytest.approx(22, abs=0.5)

@@ -1,4 +1,4 @@
-"""The one account of what clients felt in a stretch of time, from the best source at hand.
+"""The statistics of what clients felt in a stretch of time, from the best source at hand.
 
 A client that counts its own operations is the best source. The console's own reads come next: they know which regions
 serve, and how long a read waits. The servers' counters come last. They are means over five seconds or more, and cannot
@@ -75,7 +75,7 @@ class Waits:
 
 
 @dataclass(frozen=True, slots=True)
-class LoadAccount:
+class LoadStats:
     """The course of the load, by the count of a client or of the servers. Rates are operations a second."""
 
     witness: str  # as `Workload.witness`
@@ -89,7 +89,7 @@ class LoadAccount:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadAccount:
+class ReadStats:
     """The course of the console's own reads."""
 
     regions: int  # in the sample
@@ -101,11 +101,11 @@ class ReadAccount:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientAccount:
+class ClientStats:
     """All that was measured of clients in a stretch of time. A part is None if its source measured nothing."""
 
-    load: LoadAccount | None = None
-    reads: ReadAccount | None = None
+    load: LoadStats | None = None
+    reads: ReadStats | None = None
     # The stall of other clients by the servers' counters, if it was longer than that of the console's own reads.
     # A leader that is cut off answers reads until its lease ends, while writes stall at once. A client may also wait
     # for that leader long after another one was elected.
@@ -153,15 +153,15 @@ class ClientAccount:
         return "clients not measured"
 
 
-def build_account(cluster: Cluster, began: float, ended: float | None) -> ClientAccount:
-    """Return the account from `began` to `ended`, or up to the present if that is None."""
-    load = _build_load_account(cluster.workload, began, ended, cluster.t)
-    reads = build_read_account(cluster.reads.rounds, began, ended, cluster.t)
+def build_client_stats(cluster: Cluster, began: float, ended: float | None) -> ClientStats:
+    """Return the statistics from `began` to `ended`, or up to the present if that is None."""
+    load = _build_load_stats(cluster.workload, began, ended, cluster.t)
+    reads = build_read_stats(cluster.reads.rounds, began, ended, cluster.t)
     if load is None or load.is_by_client or reads is None:
-        return ClientAccount(load, reads)
+        return ClientStats(load, reads)
     end = cluster.t if ended is None else ended
     stall_s = _estimate_counted_stall(cluster, began, end)
-    return ClientAccount(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
+    return ClientStats(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
 
 
 def find_telling_round(cluster: Cluster) -> ReadRound | None:
@@ -179,7 +179,7 @@ def measure_present_stall(cluster: Cluster) -> float | None:
     return measure_read_stall(cluster.reads.rounds).present_s if latest.is_stall else 0.0
 
 
-def _build_load_account(load: Workload, began: float, ended: float | None, now: float) -> LoadAccount | None:
+def _build_load_stats(load: Workload, began: float, ended: float | None, now: float) -> LoadStats | None:
     before = [i for i in load.intervals if i.t <= began][-USUAL_INTERVALS:]
     end = math.inf if ended is None else ended
     since = [i for i in load.intervals if began < i.t - i.seconds / 2 <= end + i.seconds]
@@ -187,7 +187,7 @@ def _build_load_account(load: Workload, began: float, ended: float | None, now: 
         return None
     usual = median(i.ops for i in before) if len(before) >= MIN_USUAL_INTERVALS else None
     lowest = min(fmean(run) for run in _list_runs([i.ops for i in since]))
-    return LoadAccount(
+    return LoadStats(
         witness=load.witness,
         is_by_client=not load.by_stores,
         usual=usual,
@@ -291,10 +291,8 @@ def measure_load_stall(intervals: Sequence[Interval], usual: float) -> Stall:
     return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], usual) else 0.0, max(gaps))
 
 
-def build_read_account(
-    rounds: Sequence[ReadRound], began: float, ended: float | None, now: float
-) -> ReadAccount | None:
-    """Return the account of the console's own reads from `began` to `ended`, or else to `now`."""
+def build_read_stats(rounds: Sequence[ReadRound], began: float, ended: float | None, now: float) -> ReadStats | None:
+    """Return the statistics of the console's own reads from `began` to `ended`, or else to `now`."""
     end = now if ended is None else ended
     since = [r for r in rounds if began < r.t <= end + r.seconds]
     if not since or (ended is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
@@ -303,7 +301,7 @@ def build_read_account(
     # A stall has to outlast a round, so it cannot hide where only single rounds are missing.
     times = [began, *(r.t for r in since), end]
     longest_gap_s = max(later - earlier for earlier, later in pairwise(times))
-    return ReadAccount(
+    return ReadStats(
         regions=since[-1].regions,
         most_stalled=max((len(r.stalled) for r in since if r.is_stall), default=0),
         stall=measure_read_stall(since),
