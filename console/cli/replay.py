@@ -79,7 +79,7 @@ def replay(
       chaos-console replay session.jsonl --json               its incidents, judged anew
       chaos-console replay session.jsonl --record out.cast    a tape for `asciinema play`
     """
-    from console.reports.incident_course import find_vantage
+    from console.reports.incident_report import find_vantage
     from console.session.replay.judge import ALL_VANTAGES, build_report
 
     hidden = [v.strip() for v in without.split(",") if v.strip()]

@@ -76,7 +76,7 @@ class Waits:
 
 @dataclass(frozen=True, slots=True)
 class LoadStats:
-    """The course of the load, by the count of a client or of the servers. Rates are operations a second."""
+    """The statistics of the load, by the count of a client or of the servers. Rates are operations a second."""
 
     witness: str  # as `Workload.witness`
     is_by_client: bool
@@ -90,7 +90,7 @@ class LoadStats:
 
 @dataclass(frozen=True, slots=True)
 class ReadStats:
-    """The course of the console's own reads."""
+    """The statistics of the console's own reads."""
 
     regions: int  # in the sample
     most_stalled: int  # of those, at the same time

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 
-from .client_course import ClientCourse, trace_clients
 from .client_stats import build_client_stats
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
@@ -30,6 +29,7 @@ from .fault import InjectionState
 from .incident import Incident
 from .region_health import RegionHealth, judge_regions
 from .text import format_duration
+from .throughput_series import ThroughputSeries, build_throughput_series
 from .view import View
 from .vocabulary import FaultWord
 
@@ -77,7 +77,7 @@ class ClusterStatus:
 
     causes: tuple[OpenCause, ...]
     unhealthy_components: Mapping[str, ComponentStatus]  # by component; one that is well has none
-    course: ClientCourse
+    series: ThroughputSeries
     client_state: State | None  # None while no measured client suffers
     state: State
     lost: frozenset[str]  # the servers that take no part in their Raft groups
@@ -105,15 +105,15 @@ def build_cluster_status(view: View) -> ClusterStatus:
     is_unknown = view.level is Level.BLIND
     causes = () if is_unknown else _list_open_causes(view)
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
-    course = trace_clients(view.cluster, view.incidents)
-    client_state = None if is_unknown else _judge_clients(view.cluster, course, causes)
+    series = build_throughput_series(view.cluster, view.incidents)
+    client_state = None if is_unknown else _judge_clients(view.cluster, series, causes)
     state = _judge_state(view, causes, unhealthy_components, client_state)
     lost = frozenset(
         name
         for name, component_status in unhealthy_components.items()
         if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
     )
-    status = ClusterStatus(causes, unhealthy_components, course, client_state, state, lost, is_unknown)
+    status = ClusterStatus(causes, unhealthy_components, series, client_state, state, lost, is_unknown)
     _LastStatus.built = (view, status)
     return status
 
@@ -185,9 +185,9 @@ def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -
     return component_status
 
 
-def _judge_clients(cluster: Cluster, course: ClientCourse, causes: Sequence[OpenCause]) -> State | None:
-    who = "reads" if course.is_by_reads else "clients"
-    loss = course.present_loss
+def _judge_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
+    who = "reads" if series.is_by_reads else "clients"
+    loss = series.present_loss
     if loss is not None and loss.stall.present_s:
         return State(Harm.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
     began = min((cause.incident.began for cause in causes), default=None)

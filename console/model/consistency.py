@@ -83,7 +83,7 @@ class Judgement(Struct, frozen=True):
 
 
 class CheckPhase(StrEnum):
-    """The course of a check."""
+    """The phases of a check."""
 
     STARTING = "starting"
     RECORDING = "recording"

@@ -24,7 +24,7 @@ class LoadRequest(Struct, frozen=True):
 
 
 class LoadPhase(StrEnum):
-    """The course of a load."""
+    """The phases of a load."""
 
     STARTING = "starting"  # it writes its records
     RUNNING = "running"

@@ -295,7 +295,7 @@ class UsageSeries:
 
     name: str
     unit: str  # %, bytes or bytes/s
-    course: tuple[float | None, ...]
+    values: tuple[float | None, ...]
 
 
 @dataclass(frozen=True, slots=True)

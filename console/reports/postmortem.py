@@ -23,7 +23,7 @@ from console.model.text import (
 )
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 
-from .incident_course import IncidentReport
+from .incident_report import IncidentReport
 from .kpi import TARGET_DETECTION_S, TARGET_UPTIME
 
 BUDGET_DAYS = 30

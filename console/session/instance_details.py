@@ -50,9 +50,9 @@ class UsageHistory:
     def list_series(self, name: str) -> tuple[UsageSeries, ...]:
         """Return each measure that has values, oldest sample first."""
         samples = self._samples.get(name, ())
-        courses = ((name, unit, tuple(of(s) for s in samples)) for name, unit, of in USAGE_MEASURES)
+        measures = ((name, unit, tuple(of(s) for s in samples)) for name, unit, of in USAGE_MEASURES)
         return tuple(
-            UsageSeries(name, unit, course) for name, unit, course in courses if any(v is not None for v in course)
+            UsageSeries(name, unit, values) for name, unit, values in measures if any(v is not None for v in values)
         )
 
 

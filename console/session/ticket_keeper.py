@@ -242,7 +242,7 @@ class TicketKeeper:
         self._ticket_book.incidents[name] = incident.id
 
     def _describe_end(self, began: float, ended: float) -> str:
-        from console.reports.incident_course import measure_impact  # it can replay records, which no start needs
+        from console.reports.incident_report import measure_impact  # it can replay records, which no start needs
 
         cluster = self._components.pipeline.cluster
         impact = None if cluster.workload.by_stores else measure_impact(cluster.workload.intervals, began, ended)

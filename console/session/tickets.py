@@ -21,7 +21,7 @@ from console.storage.fault_times import SIMULATED_PLACES
 from .components import SessionResources
 
 if TYPE_CHECKING:
-    from console.reports.incident_course import IncidentReport
+    from console.reports.incident_report import IncidentReport
 
 
 POSTMORTEM_FOLDER = "postmortems"
@@ -30,7 +30,7 @@ NO_TICKETS = "tickets need a database; a record and a session with --pd have non
 
 async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
     """Return the ticket and the text of its draft. Raises TicketError, StorageError."""
-    from console.reports.incident_course import NotRecordedError
+    from console.reports.incident_report import NotRecordedError
     from console.reports.postmortem import PostmortemCase, build_postmortem
 
     found = await stored.find_ticket(db, ticket)
@@ -56,7 +56,7 @@ async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None 
 
 def _read_incident(ticket: Ticket) -> IncidentReport:
     """Return the incident of a ticket as its flight record shows it. Raises NotRecordedError."""
-    from console.reports.incident_course import NotRecordedError, build_incident_report
+    from console.reports.incident_report import NotRecordedError, build_incident_report
 
     if not ticket.record:
         raise NotRecordedError("there is no flight record of it")

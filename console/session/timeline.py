@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from console.boundary.shapes import read_mapping
-from console.model.client_course import Loss, trace_clients
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import LAST_WORDS_KIND
@@ -28,6 +27,7 @@ from console.model.session_events import (
     SessionEvent,
 )
 from console.model.text import clean_line, format_duration, pluralize
+from console.model.throughput_series import Loss, build_throughput_series
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.model.vocabulary import Symptom
 
@@ -148,16 +148,16 @@ class Timeline:
             self._events.remove(earlier)
 
     def _add_client_changes(self, t: float, cluster: Cluster, incidents: Sequence[Incident]) -> None:
-        """Add that clients slow down, stall or are served again, by the same course as the chart."""
+        """Add that clients slow down, stall or are served again, by the same series as the chart."""
         counts = (cluster.workload.intervals, cluster.reads.rounds)
-        counted_t = max((series[-1].t for series in counts if series), default=0.0)
+        counted_t = max((samples[-1].t for samples in counts if samples), default=0.0)
         if counted_t == self._clients_t:
             return
         self._clients_t = counted_t
-        course = trace_clients(cluster, incidents)
-        who = "own reads" if course.is_by_reads else "clients"
+        series = build_throughput_series(cluster, incidents)
+        who = "own reads" if series.is_by_reads else "clients"
         before = self._loss
-        loss = self._loss = course.present_loss
+        loss = self._loss = series.present_loss
         if loss is not None and loss.stall.has_happened:
             if before is None or not before.stall.has_happened:
                 self._remove_line(self._client_sign, t)
@@ -165,8 +165,8 @@ class Timeline:
         elif loss is not None:
             if before is None and not loss.stall.present_s:
                 self.add_event(t, "clients", f"{who} slow down", "warn")
-        elif before is not None and course.losses and course.losses[-1].ended < course.intervals[-1].t:
-            stall = course.losses[-1].stall
+        elif before is not None and series.losses and series.losses[-1].ended < series.intervals[-1].t:
+            stall = series.losses[-1].stall
             if stall.has_happened:
                 self.add_event(t, "clients", f"{who} are served again after {format_duration(stall.longest_s)}", "good")
             else:

@@ -218,16 +218,16 @@ class ClosingCard:
     def _draw_chart(self, columns: int, rows: int) -> list[Line]:
         """Return the chart under its heading. Several faults are marked by their numbers."""
         view = self._view
-        course = build_cluster_status(view).course
-        if not course.intervals:
+        series = build_cluster_status(view).series
+        if not series.intervals:
             return []
-        axis = fit_time_axis(course.intervals, course.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
-        what = "regions that served the console's own reads" if course.is_by_reads else "operations a second"
-        if view.cluster.workload.by_stores and not course.is_by_reads:
+        axis = fit_time_axis(series.intervals, series.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
+        what = "regions that served the console's own reads" if series.is_by_reads else "operations a second"
+        if view.cluster.workload.by_stores and not series.is_by_reads:
             what = "requests a second, by the servers' counters"
         numbered = [(timer.zero, str(number)) for number, timer in self._faults.items()]
         marks = numbered if self._fault_count > 1 else view.marks
-        lines = [EMPTY_LINE, line((what, "dim")), *draw_chart(course, marks, axis, rows)]
+        lines = [EMPTY_LINE, line((what, "dim")), *draw_chart(series, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
             lines += [draw_check_line(check, axis), line(" " * AXIS_WIDTH, *draw_check_legend(check))]
         return lines

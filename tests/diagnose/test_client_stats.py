@@ -15,7 +15,7 @@ from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import READER, OwnReads, ReadRound
 from console.observe.record import read_record
-from console.reports.incident_course import judge_record
+from console.reports.incident_report import judge_record
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec

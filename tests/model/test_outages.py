@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.client_words import describe_client_stats
-from console.model.client_course import trace_clients
 from console.model.client_stats import build_client_stats, measure_read_stall
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.reads import OwnReads, ReadRound
+from console.model.throughput_series import build_throughput_series
 
 CALM = [100] * 20
 
@@ -36,14 +36,14 @@ def test_an_outage_counts_from_its_first_second_to_its_last(percents, summary):
     cluster = build_cluster(percents)
     stats = build_client_stats(cluster, len(CALM), cluster.t)
     assert stats.summarize() == summary
-    charted_s = max(loss.stall.longest_s for loss in trace_clients(cluster, ()).losses)
+    charted_s = max(loss.stall.longest_s for loss in build_throughput_series(cluster, ()).losses)
     assert charted_s == stats.load.stall.longest_s
 
 
 def test_the_count_goes_on_in_the_second_stretch():
     cluster = build_cluster([0] * 9 + [40, 135, 60, 0])
     stats = build_client_stats(cluster, len(CALM), None)
-    assert trace_clients(cluster, ()).present_loss.stall.present_s == 13
+    assert build_throughput_series(cluster, ()).present_loss.stall.present_s == 13
     assert describe_client_stats(stats, is_open=True) == "Clients have been stalled for 13 s."
     assert stats.summarize(is_final=False) == "clients stalled 13 s or more, longest gap 9 s"
 

@@ -10,7 +10,7 @@ import pytest
 
 from console.model.cluster import Interval
 from console.observe.record import FlightRecord, read_record
-from console.reports.incident_course import (
+from console.reports.incident_report import (
     ClientImpact,
     NotRecordedError,
     build_incident_report,

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.client_course import trace_clients
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.consistency import CELLS_PER_TICK, CheckState, CheckTick
 from console.model.incident import Incident
+from console.model.throughput_series import build_throughput_series
 from console.ui.panes.check_line import draw_check_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.chart import AXIS_WIDTH, TimeAxis, draw_chart, draw_latencies, fill_columns, fit_time_axis
@@ -25,8 +25,8 @@ def build_intervals(values: list[float], start: int = 0) -> tuple[Interval, ...]
 
 def draw_lines(intervals, *, now=None, width=WIDTH, rows=8, marks=(), incidents=(), by_stores=False):
     now = intervals[-1].t if now is None else now
-    course = trace_clients(Cluster(t=now, workload=Workload(intervals, by_stores=by_stores)), incidents)
-    return draw_chart(course, marks, fit_time_axis(intervals, now, width), rows)
+    series = build_throughput_series(Cluster(t=now, workload=Workload(intervals, by_stores=by_stores)), incidents)
+    return draw_chart(series, marks, fit_time_axis(intervals, now, width), rows)
 
 
 def draw_rows(values: list[float], **options) -> list[str]:

@@ -23,7 +23,7 @@ from console.model.vocabulary import FaultWord, Symptom
 
 
 class Clue(StrEnum):
-    """Evidence beside the symptoms themselves: their course, what is well, and the role of the component."""
+    """Evidence beside the symptoms themselves: their trend, what is well, and the role of the component."""
 
     RUNNING = "running"
     ALIVE_BUT_REFUSED = "alive-but-refused"

@@ -167,7 +167,7 @@ class CampaignRunner:
             self._run_state, self._began, self.session.now(), slo, self.session.components.clock.speed
         )
 
-    # -- the course of it -------------------------------------------------------------------------------------------
+    # -- the run ----------------------------------------------------------------------------------------------------
 
     async def _run_items(self, campaign: StoredCampaign) -> CampaignState:
         self._budget = campaign.budget

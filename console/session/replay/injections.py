@@ -20,7 +20,7 @@ MAX_NUMBER = 1e12
 
 
 @dataclass(frozen=True, slots=True)
-class InjectionCourse:
+class InjectionHistory:
     """An injection and the times of its states on the record's clock. A time that never comes is infinite."""
 
     injection: Injection
@@ -50,7 +50,7 @@ class InjectionCourse:
         return hide_injection(injection) if self.is_secret and state.live else injection
 
 
-def read_courses(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionCourse]:
+def read_histories(observations: Iterable[Observation], started_wall: float, *, reveal: bool) -> list[InjectionHistory]:
     """Return the injections that a session has shown; with `reveal` also its secrets and those of other injectors.
 
     Args:
@@ -59,22 +59,24 @@ def read_courses(observations: Iterable[Observation], started_wall: float, *, re
     lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written when it is complete
     lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]
     recorded = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
-    courses = list[InjectionCourse]()
+    histories = list[InjectionHistory]()
     for number, each in enumerate(recorded[:MAX_INJECTIONS]):
         is_further = number > 0 and _is_same_request(recorded[number - 1], each)
-        planned = courses[-1].planned if is_further else each.began
+        planned = histories[-1].planned if is_further else each.began
         applied = math.inf if "id" in each.details else each.began  # other injectors need not say when they are done
         applied = applied if each.applied is None else each.applied
         reverting = math.inf if each.ended is None else each.ended
         removed = reverting if each.removed is None else each.removed
         fault = FAULTS.get(str(each.fault))
         if fault is not None and fault.one_by_one and is_further:  # its turn came when the one before had ended
-            courses[-1] = replace(courses[-1], ended=min(courses[-1].ended, each.began))
+            histories[-1] = replace(histories[-1], ended=min(histories[-1].ended, each.began))
         ended = min(applied, removed) if fault is not None and fault.momentary else removed
         injection = _build_injection(each, f"recorded-{number}", started_wall + planned, has_wall=bool(started_wall))
         is_secret = bool(each.details.get("secret")) and not reveal
-        courses.append(InjectionCourse(injection, planned, each.began, applied, reverting, removed, ended, is_secret))
-    return courses
+        histories.append(
+            InjectionHistory(injection, planned, each.began, applied, reverting, removed, ended, is_secret)
+        )
+    return histories
 
 
 def _is_same_request(earlier: RecordedInjection, later: RecordedInjection) -> bool:

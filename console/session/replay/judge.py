@@ -14,7 +14,7 @@ from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
-from console.reports.incident_course import judge_record
+from console.reports.incident_report import judge_record
 
 ALL_VANTAGES = tuple(Vantage)
 

@@ -31,7 +31,7 @@ from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
 
 from ..lookups import Lookups
-from .injections import read_courses
+from .injections import read_histories
 from .judge import find_truth
 
 FRAME_PERIOD_S = 0.25
@@ -110,8 +110,8 @@ class ReplaySession(ShownSession):
         self._lab_observations = tuple(record.iterate_source(LAB))
         self.truth = find_truth(self._lab_observations)
         self.started_wall = _read_start_time(record.header)
-        self._courses = read_courses(self._lab_observations, self.started_wall, reveal=reveal)
-        self._change_times = deque(sorted({t for course in self._courses for t in course.times}))
+        self._histories = read_histories(self._lab_observations, self.started_wall, reveal=reveal)
+        self._change_times = deque(sorted({t for history in self._histories for t in history.times}))
         self._injections: tuple[Injection, ...] = ()
 
     async def start(self) -> None:
@@ -174,12 +174,12 @@ class ReplaySession(ShownSession):
         """Add a frame for each change of an injection up to a time."""
         while self._change_times and self._change_times[0] <= until:
             t = self._change_times.popleft()
-            courses = [course for course in self._courses if course.planned <= t]
-            self._injections = tuple(course.build_injection(t) for course in courses)
-            for course, injection in zip(courses, self._injections, strict=True):
-                if course.began == t:
+            histories = [history for history in self._histories if history.planned <= t]
+            self._injections = tuple(history.build_injection(t) for history in histories)
+            for history, injection in zip(histories, self._injections, strict=True):
+                if history.began == t:
                     self._timeline.add_event(t, "operator", f"injected {injection.kind} {injection.place}", "act")
-                if course.removed == t:
+                if history.removed == t:
                     self._timing.record_removal(injection.id, t)
                     self._timeline.add_event(t, "operator", f"reverted {injection.kind} {injection.place}", "act")
             self._add_frame(max(t, self.ready))
@@ -312,8 +312,10 @@ class ReplaySession(ShownSession):
         """Return the times of the detected incidents and of the injections."""
         marks = [(j.incident.opened, "detected") for j in self._pipeline.judged]
         marks += [(j.incident.ended, "recovered") for j in self._pipeline.judged if j.incident.ended is not None]
-        marks += [(t, "fault") for t in {course.planned for course in self._courses}]
-        marks += [(t, "reverted") for t in {course.removed for course in self._courses} if t <= self._record.duration]
+        marks += [(t, "fault") for t in {history.planned for history in self._histories}]
+        marks += [
+            (t, "reverted") for t in {history.removed for history in self._histories} if t <= self._record.duration
+        ]
         return tuple(sorted(marks))
 
     # -- Transport --------------------------------------------------------------------------------------------------

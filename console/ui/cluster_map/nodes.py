@@ -322,15 +322,15 @@ def _find_place(cluster: Cluster, name: str) -> str:
 
 def _describe_service(view: View, status: ClusterStatus) -> Span:
     """Return what clients get, as far as that is measured."""
-    course = status.course
+    series = status.series
     if status.is_unknown:
         return ("unknown", "dim")
     if status.client_state is not None:
         words = status.client_state.words.removeprefix("clients ")
-        if course.present_loss is not None and not course.present_loss.stall.present_s:
-            words = f"{format_count(round_to_two_digits(course.intervals[-1].ops))} ops/s, {words}"
+        if series.present_loss is not None and not series.present_loss.stall.present_s:
+            words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
         return (words, HARM_TONES[status.client_state.harm])
-    if course.is_by_reads:
+    if series.is_by_reads:
         return ("own reads are served", "dim")
     state = find_load_state(view)
     if state is LoadState.FLOWS:

@@ -36,7 +36,7 @@ _PHASE_MESSAGES = {
 }
 
 
-class Course(Listing):
+class RunProgress(Listing):
     """The plan or the progress of the selected experiment."""
 
     def __init__(self) -> None:

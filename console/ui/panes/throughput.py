@@ -93,23 +93,23 @@ class Throughput(Pane):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        course = build_cluster_status(view).course
-        if not course.intervals or columns < MIN_CHART_COLUMNS:
+        series = build_cluster_status(view).series
+        if not series.intervals or columns < MIN_CHART_COLUMNS:
             return [Row(), Row(line(("What clients get appears here.", "dim"))), Row(self._build_load_hint())]
         check = view.cluster.consistency
         rows = self.body_height if check is None else self.body_height - 1
         latency_rows = rows // 3 if rows >= MIN_TWO_CHART_ROWS else 0
         axis = fit_time_axis(
-            course.intervals, view.now, columns - AXIS_WIDTH, math.inf if latency_rows else CHART_REACH_S
+            series.intervals, view.now, columns - AXIS_WIDTH, math.inf if latency_rows else CHART_REACH_S
         )
-        lines = draw_chart(course, view.marks, axis, rows - latency_rows)
+        lines = draw_chart(series, view.marks, axis, rows - latency_rows)
         if check is not None:
             lines.append(draw_check_line(check, axis))
         if latency_rows:
             points = self._p99.list_until(view.cluster)
             legend = (("  ━", "info"), (" 99th percentile at the stores", "dim")) if points else ()
             lines.append(line(("milliseconds: ", "dim"), ("▆", "area"), (" mean", "dim"), *legend))
-            lines += draw_latencies(course.intervals, points, axis, latency_rows - 1)
+            lines += draw_latencies(series.intervals, points, axis, latency_rows - 1)
         return [Row(each) for each in lines]
 
     # figures
@@ -137,18 +137,18 @@ class Throughput(Pane):
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""
         status = build_cluster_status(self.view)
-        usual = status.course.usual
+        usual = status.series.usual
         rate = format_count(last.ops)
         if not usual:
             return line((rate, "strong"), f" {unit}")
         usual_rate = format_count(round_to_two_digits(usual))
-        if status.client_state is not None and status.course.present_loss is not None:
-            rate = format_count(round_to_two_digits(status.course.intervals[-1].ops))  # as in map and diagnosis
+        if status.client_state is not None and status.series.present_loss is not None:
+            rate = format_count(round_to_two_digits(status.series.intervals[-1].ops))  # as in map and diagnosis
             return line((f"{rate} of the usual {usual_rate} {unit}", HARM_TONES[status.client_state.harm]))
         if is_catching_up(last.ops, usual):
             word = (
                 "catching up"
-                if status.course.losses and status.course.losses[-1].ended > last.t - CHART_REACH_S
+                if status.series.losses and status.series.losses[-1].ended > last.t - CHART_REACH_S
                 else "now"
             )
             return line(f"{word} at {rate} {unit}", (f", usually {usual_rate}", "dim"))
@@ -228,9 +228,9 @@ class Throughput(Pane):
         return [line(("errors in the client's log: ", "dim"), (words, "warn"))] if counts else []
 
     def build_summary(self) -> list[Line]:
-        course = build_cluster_status(self.view).course
+        series = build_cluster_status(self.view).series
         first, *rest = self._list_figures()
-        spark = line(*draw_throughput_line(course, self.view.now, SPARKLINE_WIDTH), " ") if course.intervals else ()
+        spark = line(*draw_throughput_line(series, self.view.now, SPARKLINE_WIDTH), " ") if series.intervals else ()
         check = self.view.cluster.consistency
         return [line(*spark, *first), *(describe_check(check)[:1] if check is not None else ()), *rest]
 

@@ -115,7 +115,7 @@ def build_usage_rows(usage: tuple[UsageSeries, ...], columns: int) -> list[Line]
         line(
             *pad(line((u.name, "head")), 10),
             *pad(line((_format_latest(u), "t")), 10),
-            (draw_sparkline(u.course[-24:]), "accent"),
+            (draw_sparkline(u.values[-24:]), "accent"),
         )
         for u in usage
     ]
@@ -126,7 +126,7 @@ def build_usage_rows(usage: tuple[UsageSeries, ...], columns: int) -> list[Line]
 
 
 def _format_latest(usage: UsageSeries) -> str:
-    value = next((v for v in reversed(usage.course) if v is not None), 0.0)
+    value = next((v for v in reversed(usage.values) if v is not None), 0.0)
     return f"{value:.0f} %" if usage.unit == "%" else format_bytes(int(value)) + usage.unit.removeprefix("bytes")
 
 

@@ -10,7 +10,7 @@ from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
-from console.ui.panes.run_progress import STATUS_TONES, Course
+from console.ui.panes.run_progress import STATUS_TONES, RunProgress
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
@@ -39,19 +39,19 @@ class RunScreen(ConsoleScreen):
     def __init__(self, entry: ExperimentEntry) -> None:
         super().__init__()
         self._entry = entry
-        self._course = Course()
+        self._progress = RunProgress()
 
     def compose_body(self) -> ComposeResult:
-        yield self._course
+        yield self._progress
         yield ThroughputChart().data_bind(ConsoleScreen.view)
 
     @property
     def main_list(self) -> Listing:
-        return self._course
+        return self._progress
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        self._course.show_experiment(self._entry, new.experiment, new.now)
+        self._progress.show_experiment(self._entry, new.experiment, new.now)
         if _awaits_confirmation(old) != _awaits_confirmation(new):
             self.refresh_chrome()
 
@@ -139,7 +139,7 @@ class ExperimentsScreen(ConsoleScreen):
 
     def compose_body(self) -> ComposeResult:
         yield ExperimentList().data_bind(ConsoleScreen.view)
-        yield Course()
+        yield RunProgress()
 
     def set_up(self) -> None:
         live = self.console.live
@@ -176,8 +176,8 @@ class ExperimentsScreen(ConsoleScreen):
         if self.is_mounted and self.query(ExperimentList):
             entry = self._find_selected()
             asked = entry is not None and entry.name == self._confirming
-            course = self.query_one(Course)
-            course.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=asked)
+            progress = self.query_one(RunProgress)
+            progress.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=asked)
 
     def _cancel_confirmation(self) -> None:
         """Cancel the request for confirmation, because `enter` has another meaning after this."""

@@ -1,4 +1,4 @@
-"""Draw a course of clients as a chart of text. Its scale is the usual rate, and what is missing of that is red."""
+"""Draw the throughput as a chart of text. Its scale is the usual rate, and what is missing of that is red."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from console.model.client_course import ClientCourse, Loss
 from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
 from console.model.text import format_duration
+from console.model.throughput_series import Loss, ThroughputSeries
 from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
 
@@ -77,12 +77,12 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
     return "".join(level)
 
 
-def draw_throughput_line(course: ClientCourse, now: float, columns: int) -> Line:
+def draw_throughput_line(series: ThroughputSeries, now: float, columns: int) -> Line:
     """Draw the last throughput in one row, from zero to the usual rate; a loss has another glyph and colour."""
-    axis = fit_time_axis(course.intervals, now, columns, columns * SPARKLINE_STEP_S)
-    values = fill_columns(course.intervals, axis)
-    top = _choose_top(course, values)
-    lost = {column for loss in course.losses for column in _find_columns(loss, axis)}
+    axis = fit_time_axis(series.intervals, now, columns, columns * SPARKLINE_STEP_S)
+    values = fill_columns(series.intervals, axis)
+    top = _choose_top(series, values)
+    lost = {column for loss in series.losses for column in _find_columns(loss, axis)}
     cells: list[Span] = []
     for column, value in enumerate(values):
         if value is None:
@@ -135,26 +135,26 @@ def is_catching_up(ops: float, usual: float | None) -> bool:
     return usual is not None and 0 < usual < MIN_NORMAL_SHARE * ops
 
 
-def draw_chart(course: ClientCourse, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
+def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
     """Draw `rows` lines: the words of the marks where there is room, the area, and the time axis."""
     stems = _place_marks(marks, axis)
     has_words = rows >= MIN_WORD_ROWS
     height = rows - (2 if has_words else 1)
     if height < 1:
         return []
-    values = fill_columns(course.intervals, axis)
-    top = _choose_top(course, values)
+    values = fill_columns(series.intervals, axis)
+    top = _choose_top(series, values)
     canvas = _draw_area(values, top, height)
     for column, value in enumerate(values):
-        if value is not None and is_catching_up(value, course.usual):
+        if value is not None and is_catching_up(value, series.usual):
             canvas[0][column] = CATCH_UP_CELL
-    for loss in course.losses:
+    for loss in series.losses:
         _fill_loss(canvas, _find_columns(loss, axis))
-    for loss in reversed(course.losses):  # where room is short, the latest loss has its label
-        _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is course.present_loss)
+    for loss in reversed(series.losses):  # where room is short, the latest loss has its label
+        _label_loss(canvas, loss, _find_columns(loss, axis), is_present=loss is series.present_loss)
     canvas[0] = _label_catch_ups(canvas[0])
     lines = [((" " * AXIS_WIDTH, "t"), *merge_spans(_draw_mark_words(stems, axis.columns)))] if has_words else []
-    unit = "%" if course.is_by_reads else ""
+    unit = "%" if series.is_by_reads else ""
     lines += _add_scale(canvas, format_axis_number(top) + unit)
     return [*lines, _draw_axis(axis, values, () if has_words else stems)]
 
@@ -172,10 +172,10 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
     return [*_add_scale(canvas, format_axis_number(top)), _draw_axis(axis, values, ())]
 
 
-def _choose_top(course: ClientCourse, values: Sequence[float | None]) -> float:
+def _choose_top(series: ThroughputSeries, values: Sequence[float | None]) -> float:
     """Return the rate at the top of the scale: the usual one, or the highest while none is known."""
     highest = max((value for value in values if value is not None), default=0.0)
-    return round_to_two_digits(course.usual or highest) or 1.0
+    return round_to_two_digits(series.usual or highest) or 1.0
 
 
 def _round_up_scale(value: float) -> float:

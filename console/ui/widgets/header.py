@@ -118,7 +118,7 @@ def _build_load(view: View) -> Line:
     The servers' counters lag behind a stall, so they are left out then.
     """
     status = build_cluster_status(view)
-    if status.course.is_by_reads and status.client_state is not None:
+    if status.series.is_by_reads and status.client_state is not None:
         return ()
     last = find_last_interval(view)
     state = find_load_state(view)

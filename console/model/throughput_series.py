@@ -38,8 +38,8 @@ class Loss:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientCourse:
-    """The course of the best source on clients."""
+class ThroughputSeries:
+    """The throughput over time, by the best source on clients."""
 
     intervals: Sequence[Interval] = ()
     usual: float | None = None  # None until enough was counted outside of incidents
@@ -48,10 +48,10 @@ class ClientCourse:
     is_by_reads: bool = False  # the rate of an interval is then the percentage of regions that served the console
 
 
-def trace_clients(cluster: Cluster, incidents: Sequence[Incident]) -> ClientCourse:
-    """Return the course of what clients got. The servers' counters cannot tell a loss, so their course has none."""
+def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> ThroughputSeries:
+    """Return the throughput over time. The servers' counters cannot tell a loss, so their series has none."""
     if find_telling_round(cluster) is not None:
-        return _trace_reads(cluster.reads.rounds)
+        return _build_read_series(cluster.reads.rounds)
     intervals = cluster.workload.intervals
     times_in_trouble = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
     # The times of an incident are known only to about an interval.
@@ -66,7 +66,7 @@ def trace_clients(cluster: Cluster, incidents: Sequence[Incident]) -> ClientCour
         if not cluster.workload.by_stores:
             losses += _find_losses(run, usual or 0.0)
     is_present = bool(losses) and losses[-1].ended == intervals[-1].t and _is_counting(cluster)
-    return ClientCourse(intervals, usual, tuple(losses), losses[-1] if is_present else None)
+    return ThroughputSeries(intervals, usual, tuple(losses), losses[-1] if is_present else None)
 
 
 MarkedInterval = tuple[Interval, bool]  # with whether it lies in an incident
@@ -109,11 +109,11 @@ def _is_counting(cluster: Cluster) -> bool:
     return not cluster.workload.finished and cluster.t - last.t <= RECENT_INTERVALS * last.seconds
 
 
-def _trace_reads(rounds: Sequence[ReadRound]) -> ClientCourse:
+def _build_read_series(rounds: Sequence[ReadRound]) -> ThroughputSeries:
     outages = find_read_outages(rounds)
     losses = tuple(Loss(each[0].t - each[0].waited_s, each[-1].t, measure_read_stall(each)) for each in outages)
     intervals = [_convert_round(result) for result in rounds]
-    return ClientCourse(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
+    return ThroughputSeries(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
 
 
 def _convert_round(result: ReadRound) -> Interval:
