@@ -133,7 +133,7 @@ def to_data(view: View) -> dict[str, Any]:
         "measured": _measure_cluster(view),
         "throughput": {
             "ops": cluster.workload.intervals[-1].ops if cluster.workload.intervals else None,
-            "counted_by": cluster.workload.witness,
+            "counted_by": cluster.workload.counted_by,
         },
         "incidents": [{"component": i.component, "began_s": i.began, "over_s": i.ended} for i in view.incidents],
         "injections": [

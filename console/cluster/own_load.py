@@ -38,7 +38,7 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         cluster = replace(cluster, instances={**others, LOAD_COMPONENT: known})
         load = _end_load(load)
     if state.phase is LoadPhase.FINISHING:
-        load = replace(load, finished=load.finished or load.witness == "client")
+        load = replace(load, finished=load.finished or load.counted_by == "client")
     elif state.tick is not None and _is_plausible(state.tick):
         load = _add_tick(load, obs.t, state.tick, state.rate)
     return replace(cluster, workload=load)
@@ -57,7 +57,7 @@ def is_serving_load(cluster: Cluster) -> bool:
 
 def _end_load(load: Workload) -> Workload:
     """Return the workload without a client, whose silence would otherwise be a finding."""
-    is_ours = bool(load.intervals) and load.witness == "client"
+    is_ours = bool(load.intervals) and load.counted_by == "client"
     counters = SummaryCounters(restarts=load.counters.restarts)
     return replace(
         load, finished=load.finished or is_ours, last_summary=None, last_line=None, properties={}, counters=counters
@@ -70,7 +70,7 @@ def _is_plausible(tick: LoadTick) -> bool:
 
 
 def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:
-    if load.witness != "client" or load.last_summary is None:
+    if load.counted_by != "client" or load.last_summary is None:
         load = start_anew(load, by_stores=False)
     interval = Interval(
         t=t,

@@ -80,7 +80,7 @@ def fold_line(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Workload:
-    """Return the workload without its past, because the figures of two witnesses cannot be compared."""
+    """Return the workload without its past, because the figures of two sources cannot be compared."""
     counters = replace(load.counters, restarts=load.counters.restarts + 1)
     load = replace(load, by_stores=by_stores, by_sql=by_sql, by_check=False)
     return replace(load, intervals=(), counters=counters, finished=False)
@@ -109,7 +109,7 @@ def _add_property(load: Workload, line: str) -> Workload:
 def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Workload:
     if not summary:
         return replace(load, malformed=load.malformed + 1)
-    if load.witness != "client":
+    if load.counted_by != "client":
         load = start_anew(load, by_stores=False)
     reader = SummaryReader(load.counters, load.intervals)
     if not reader.read(summary, t):
@@ -126,7 +126,7 @@ def _add_summary(load: Workload, t: float, summary: Sequence[SummaryRow]) -> Wor
 
 def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     """Add an interval that the client has measured itself, or another of its operations to the latest."""
-    if load.witness != "client":
+    if load.counted_by != "client":
         load = start_anew(load, by_stores=False)
     latest = load.intervals[-1] if load.intervals else None
     kept = load.intervals

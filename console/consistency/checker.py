@@ -38,9 +38,9 @@ class _Violation(NamedTuple):
     """An operation that does not fit, with all that the sentence about it needs."""
 
     culprit: Operation
-    witnesses: Sequence[Operation] = ()  # they had ended, and contradict the culprit
+    conflicting: Sequence[Operation] = ()  # they had ended, and contradict the culprit
     context: Sequence[Operation] = ()  # evidence that the sentence leaves out
-    objection: str = ""  # follows the witnesses, with `{}` for the beginning of the first context
+    objection: str = ""  # follows the conflicting operations, with `{}` for the beginning of the first context
     act: str = ""  # replaces the usual words for what the culprit did
 
 
@@ -84,7 +84,7 @@ def check_history(
                 violation = None
                 undecided.append(of_key)
             if violation:
-                evidence = {id(each): each for each in (*violation.context, *violation.witnesses, violation.culprit)}
+                evidence = {id(each): each for each in (*violation.context, *violation.conflicting, violation.culprit)}
                 reason = _describe_violation(violation, word_moments)
                 return Judgement(
                     Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked, unknown
@@ -252,12 +252,12 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     if not evidence:
         return None
     culprit = evidence[0]
-    witnesses = sorted(evidence[1:], key=_find_end)
+    conflicting = sorted(evidence[1:], key=_find_end)
     saw = find_effect(culprit).saw
-    objection = f"no write of {_show(saw)} fits {'in between' if witnesses else 'before'}"
-    if len(witnesses) > 1 or any(each.ended >= culprit.began for each in witnesses) or saw is None:
+    objection = f"no write of {_show(saw)} fits {'in between' if conflicting else 'before'}"
+    if len(conflicting) > 1 or any(each.ended >= culprit.began for each in conflicting) or saw is None:
         objection = "no order of the writes explains that"
-    return _Violation(culprit, witnesses, objection=objection)
+    return _Violation(culprit, conflicting, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
@@ -388,11 +388,11 @@ def _blame_overlap(
 
 
 def _describe_violation(violation: _Violation, word_moments: MomentWording) -> str:
-    culprit, witnesses, context, objection, act = violation
-    moments = {culprit.began, *(each.ended for each in witnesses), *(each.began for each in context[:1] if objection)}
+    culprit, conflicting, context, objection, act = violation
+    moments = {culprit.began, *(each.ended for each in conflicting), *(each.began for each in context[:1] if objection)}
     when = word_moments(moments)
     clauses = []
-    for each in witnesses:
+    for each in conflicting:
         if each.ending is Ending.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:

@@ -49,7 +49,7 @@ class AudienceGuess:
         return f"{truth}, so the audience's guess, {self.text}, was {verdict}."
 
 
-WITNESS_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD's own figures"}
+OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the clients", "pd": "PD's own figures"}
 
 
 def describe_detection(timer: Timer) -> str:

@@ -88,7 +88,7 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
             interval.ops,
             None if interval.mean_us is None else interval.mean_us / 1000,
             deviating=list_deviating(interval.t),
-            counted_by=load.witness,
+            counted_by=load.counted_by,
         )
         for interval in load.intervals
     ]

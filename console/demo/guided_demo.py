@@ -317,7 +317,7 @@ class GuidedDemo:
             await self._stage.wait_for_presenter(part)
 
     def _note_skipped_lanes(self, part: ScriptChapter) -> None:
-        missing = [captions.WITNESS_BY_LANE[lane] for lane in part.lanes if lane not in self._list_detected_lanes()]
+        missing = [captions.OBSERVER_BY_LANE[lane] for lane in part.lanes if lane not in self._list_detected_lanes()]
         timer = self._session.view().timer
         waited_s = self._session.now() - timer.zero if timer is not None else 0.0
         self.skipped.append(f"the demo went on after {waited_s:.0f} s, before {' and '.join(missing)} showed the fault")

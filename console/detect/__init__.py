@@ -2,8 +2,8 @@
 
 The words of this package:
 
-- A *witness* is one instrument of a vantage point, such as the timeouts of the probes or PD's heartbeats.
-- A *finding* is a symptom that a witness sees on a component, from its onset until it is cleared. Detectors write
+- A *signal* is one instrument of a vantage point, such as the timeouts of the probes or PD's heartbeats.
+- A *finding* is a symptom that a signal sees on a component, from its onset until it is cleared. Detectors write
   findings into the ledger.
 - An *episode* is one unbroken stretch of a finding.
 - A *cause* is the set of episodes that belong together. The user sees it as one incident.

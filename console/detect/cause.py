@@ -9,7 +9,7 @@ from console.model.component import Role
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import Symptom
 
-from .symptoms import MOMENT_S, SYMPTOMS, Kind, Standing, SymptomRow, Witness
+from .symptoms import MOMENT_S, SYMPTOMS, Kind, Signal, Standing, SymptomRow
 
 MIN_CONFIRMED_S = 0.7  # each of two vantage points has to see its symptom for so long
 SHORT_S = 8.0  # an outage of at most this length may be one turn of a loop
@@ -116,17 +116,17 @@ class Cause:
     def find_beginning(self) -> float:
         """Return when it began.
 
-        A fact has its own time. Otherwise the earliest exact onset counts, unless a witness that reports once a period
+        A fact has its own time. Otherwise the earliest exact onset counts, unless a signal that reports once a period
         saw the cause clearly before that.
         """
         if self.is_stated:
             return self.founder.finding.onset
-        is_logged = self.founder.row.witness is Witness.CLIENT  # a client complains long after it has stalled
+        is_logged = self.founder.row.signal is Signal.CLIENT  # a client complains long after it has stalled
         strong = [episode for episode in self.episodes if episode.finding.alone]
         dating = [self.founder, *(episode for episode in strong if is_logged or not episode.is_rest)]
         first = min(e.finding.onset for e in dating if e.is_own)
         # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
-        exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.witness is not Witness.READS]
+        exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.signal is not Signal.READS]
         exact = min((e.finding.onset for e in exact_ones), default=math.inf)
         return exact if exact - first <= SHORT_S else first
 

@@ -1,6 +1,6 @@
 """Fusion of findings into incidents: one incident per cause, however many vantage points see it.
 
-Witnesses report late, and learn only afterwards when a symptom ended. So recent findings are placed anew with all that
+Signals report late, and learn only afterwards when a symptom ended. So recent findings are placed anew with all that
 is known, facts first, by the rules of `fusion_rules.py`. An incident keeps its id through that, and older findings stay
 where they are.
 """

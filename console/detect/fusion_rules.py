@@ -8,14 +8,14 @@ from enum import IntEnum, auto
 from console.model.vocabulary import FaultWord, Symptom
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
-from .symptoms import MOMENT_S, ORDERLY_ENDS, Kind, Standing, Witness, is_own_exit
+from .symptoms import MOMENT_S, ORDERLY_ENDS, Kind, Signal, Standing, is_own_exit
 
 # An after-effect ends within this time, and sooner if it is new; one that lasts longer has another cause.
 AFTERMATH_S = 25.0
 NEW_AFTERMATH_S = 12.0
 DEATH_GAP_S = 60.0  # from a start to the next death, in one crash loop
-# These witnesses pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
-_PAUSE_S_BY_WITNESSES = {(Witness.CLIENT, Witness.CLIENT): SHORT_S, (Witness.TIMEOUT, Witness.TIMEOUT): MOMENT_S}
+# These signals pause while their cause goes on: a client complains in bursts, and some requests get through a loss.
+_PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT, Signal.TIMEOUT): MOMENT_S}
 _DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.CRASHED, Symptom.OOM, Symptom.RESTARTING)
 
 
@@ -130,7 +130,7 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
         e.finding.key == finding.key and e.is_short and finding.onset - e.end <= LOOP_GAP_S for e in cause.own
     )
     is_brief = cause.until - cause.founder.finding.onset <= SHORT_S
-    own_pause_s = _PAUSE_S_BY_WITNESSES.get((cause.founder.row.witness, episode.row.witness), 0.0)
+    own_pause_s = _PAUSE_S_BY_SIGNALS.get((cause.founder.row.signal, episode.row.signal), 0.0)
     is_soon = finding.onset - cause.until < (SHORT_S if is_brief else own_pause_s)
     return Ruling.OWN if is_repeated or is_soon else None
 

@@ -13,7 +13,7 @@ from console.model.vocabulary import FaultWord, Symptom
 
 from .baseline import Baseline
 from .noise import Doubt, Noise
-from .symptoms import MOMENT_S, SYMPTOMS, Standing, Witness, describe_finding
+from .symptoms import MOMENT_S, SYMPTOMS, Signal, Standing, describe_finding
 
 FindingKey = tuple[Vantage, Symptom, str | None]
 WITHDRAWN = -math.inf  # the end of a finding that turned out to be wrong
@@ -88,27 +88,27 @@ class Ledger:
         usual: float | None = None,
         other: str = "",
         fault: FaultWord | None = None,
-        witness: Witness | None = None,
+        signal: Signal | None = None,
         alone: bool = True,
         is_extreme: bool = False,
     ) -> None:
         """Add a finding, or update the details of an active one, which keeps its onset.
 
-        `alone` False: too weak for an incident. Nothing is reported by a witness that is void.
+        `alone` False: too weak for an incident. Nothing is reported by a signal that is void.
 
         Args:
-            witness: If it is not the symptom's usual one.
+            signal: If it is not the symptom's usual one.
             is_extreme: Strong enough for one even on a busy host.
         """
         if component in self._departed:  # Whatever becomes of it is no trouble of the cluster.
             return
         row = SYMPTOMS[symptom]
-        witness = witness or row.witness
-        doubt = None if row.standing is Standing.FACT else self.noise.find_doubt(witness, component)
+        signal = signal or row.signal
+        doubt = None if row.standing is Standing.FACT else self.noise.find_doubt(signal, component)
         if doubt not in (None, Doubt.BUSY_HOST):
             return
         alone = alone and row.standing is not Standing.HINT and (doubt is None or is_extreme)
-        key = witness.vantage, symptom, component
+        key = signal.vantage, symptom, component
         known = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
         has_grown_strong = alone and not known.alone
         is_news = key not in self.active or has_grown_strong or (other, fault) != (known.other, known.fault)
@@ -132,9 +132,9 @@ class Ledger:
         else:
             self.clear(symptom, component, series.since)
 
-    def clear(self, symptom: Symptom, component: str | None, t: float, witness: Witness | None = None) -> None:
+    def clear(self, symptom: Symptom, component: str | None, t: float, signal: Signal | None = None) -> None:
         """End a finding at `t`, which may be in the past. Clearing one that is not active does nothing."""
-        if self.active and (finding := self.find(symptom, component, witness)) is not None:
+        if self.active and (finding := self.find(symptom, component, signal)) is not None:
             self._end_finding(finding, t if t == WITHDRAWN else max(t, finding.onset))
 
     def clear_all(self, symptoms: Container[Symptom], but: Container[str | None] = ()) -> None:
@@ -147,9 +147,9 @@ class Ledger:
         for finding in [f for f in self.active.values() if f.component == component]:
             self._end_finding(finding, self._t)
 
-    def find(self, symptom: Symptom, component: str | None, witness: Witness | None = None) -> Finding | None:
+    def find(self, symptom: Symptom, component: str | None, signal: Signal | None = None) -> Finding | None:
         """Return an active finding."""
-        return self.active.get(((witness or SYMPTOMS[symptom].witness).vantage, symptom, component))
+        return self.active.get(((signal or SYMPTOMS[symptom].signal).vantage, symptom, component))
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""

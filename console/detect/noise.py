@@ -1,4 +1,4 @@
-"""The one judgement of noise: how far a witness of a component can be trusted at this moment, and why."""
+"""The one judgement of noise: how far a signal of a component can be trusted at this moment, and why."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
-from .symptoms import MOMENT_S, SYMPTOMS, Kind, Standing, Witness
+from .symptoms import MOMENT_S, SYMPTOMS, Kind, Signal, Standing
 
 RECENT_MISS_S = 4.0
 MIN_PROBED = 3
@@ -24,7 +24,7 @@ CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data t
 
 
 class Doubt(Enum):
-    """The reasons not to trust a witness. A busy host leaves it extreme findings; every other reason leaves none."""
+    """The reasons not to trust a signal. A busy host leaves it extreme findings; every other reason leaves none."""
 
     CONSOLE_DELAYED = "the console itself is short of CPU time"
     ALL_SILENT = "most processes miss answers, which points to their host or to the way there"
@@ -35,9 +35,9 @@ class Doubt(Enum):
     BUSY_HOST = "the host is short of CPU time, which slows every process"
 
 
-_TIMED_WITNESSES = (Witness.TIMEOUT, Witness.DELAY, Witness.PD, Witness.HEARTBEATS, Witness.PACE, Witness.READS)
-_SLOWED_BY_HOST = (Witness.WAITS, Witness.SCORES, Witness.HEARTBEATS, Witness.PACE)
-_OF_NETWORK = (Witness.DELAY, Witness.LINKS)
+_TIMED_SIGNALS = (Signal.TIMEOUT, Signal.DELAY, Signal.PD, Signal.HEARTBEATS, Signal.PACE, Signal.READS)
+_SLOWED_BY_HOST = (Signal.WAITS, Signal.SCORES, Signal.HEARTBEATS, Signal.PACE)
+_OF_NETWORK = (Signal.DELAY, Signal.LINKS)
 
 
 class Noise:
@@ -65,33 +65,33 @@ class Noise:
         self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}
         self._is_busy = is_host_busy(cluster) or any(f.symptom is Symptom.ALL_LATE for f in active)
 
-    def find_doubt(self, witness: Witness, component: str | None = None) -> Doubt | None:
-        """Return the gravest reason not to trust a witness of a component; None if there is none."""
-        return next(self._list_doubts(witness, component or ""), None)
+    def find_doubt(self, signal: Signal, component: str | None = None) -> Doubt | None:
+        """Return the gravest reason not to trust a signal of a component; None if there is none."""
+        return next(self._list_doubts(signal, component or ""), None)
 
-    def is_void(self, witness: Witness, component: str | None = None) -> bool:
-        """Return whether the witness says nothing at all now, so that a detector must not learn from it either."""
-        return self.find_doubt(witness, component) not in (None, Doubt.BUSY_HOST)
+    def is_void(self, signal: Signal, component: str | None = None) -> bool:
+        """Return whether the signal says nothing at all now, so that a detector must not learn from it either."""
+        return self.find_doubt(signal, component) not in (None, Doubt.BUSY_HOST)
 
-    def _list_doubts(self, witness: Witness, name: str) -> Iterator[Doubt]:
+    def _list_doubts(self, signal: Signal, name: str) -> Iterator[Doubt]:
         cluster = self._cluster
-        if witness in _TIMED_WITNESSES and is_console_delayed(cluster):
+        if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
             yield Doubt.CONSOLE_DELAYED
-        if witness is Witness.TIMEOUT and self._is_silence_common:
+        if signal is Signal.TIMEOUT and self._is_silence_common:
             yield Doubt.ALL_SILENT
-        if witness is Witness.TIMEOUT and name not in self._suspects and self._is_scraped(name):
+        if signal is Signal.TIMEOUT and name not in self._suspects and self._is_scraped(name):
             yield Doubt.SCRAPE
-        if witness in (Witness.PD, Witness.HEARTBEATS) and not self._is_pd_answering:
+        if signal in (Signal.PD, Signal.HEARTBEATS) and not self._is_pd_answering:
             yield Doubt.PD_AWAY
         changes = (cluster.leader_changed, cluster.pd_resumed)
-        if witness is Witness.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
+        if signal is Signal.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
             yield Doubt.PD_NEW
-        if witness is Witness.REQUESTS and cluster.t - self._stalled_at < RETRYING_S:
+        if signal is Signal.REQUESTS and cluster.t - self._stalled_at < RETRYING_S:
             yield Doubt.RETRIES
-        if witness is Witness.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
+        if signal is Signal.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
             yield Doubt.RETRIES
-        # Where the kernel measures no path, delays are the only witness of the network, and have to do.
-        if self._is_busy and (witness in _SLOWED_BY_HOST or (witness in _OF_NETWORK and self._has_path(name))):
+        # Where the kernel measures no path, delays are the only signal of the network, and have to do.
+        if self._is_busy and (signal in _SLOWED_BY_HOST or (signal in _OF_NETWORK and self._has_path(name))):
             yield Doubt.BUSY_HOST
 
     def _is_scraped(self, name: str) -> bool:

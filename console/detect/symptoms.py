@@ -39,7 +39,7 @@ class Kind(Flag):
     SETTING = auto()  # of PD
 
 
-class Witness(Enum):
+class Signal(Enum):
     """The instruments of the vantage points. Each is present, and can be trusted, as a whole (`noise.py`)."""
 
     STATE = auto()  # whether instances run, which data-plane mode sees too
@@ -64,13 +64,13 @@ class Witness(Enum):
     @property
     def vantage(self) -> Vantage:
         """The vantage point that the instrument belongs to."""
-        return _VANTAGE_BY_WITNESS.get(self, Vantage.PROBE)
+        return _VANTAGE_BY_SIGNAL.get(self, Vantage.PROBE)
 
 
-_VANTAGE_BY_WITNESS = {
-    **dict.fromkeys((Witness.STATE, Witness.ENGINE, Witness.TRAFFIC), Vantage.DOCKER),
-    **dict.fromkeys((Witness.MEMBERS, Witness.PD, Witness.HEARTBEATS, Witness.SCORES), Vantage.PD),
-    **dict.fromkeys((Witness.CLIENT, Witness.PACE, Witness.READS), Vantage.WORKLOAD),
+_VANTAGE_BY_SIGNAL = {
+    **dict.fromkeys((Signal.STATE, Signal.ENGINE, Signal.TRAFFIC), Vantage.DOCKER),
+    **dict.fromkeys((Signal.MEMBERS, Signal.PD, Signal.HEARTBEATS, Signal.SCORES), Vantage.PD),
+    **dict.fromkeys((Signal.CLIENT, Signal.PACE, Signal.READS), Vantage.WORKLOAD),
 }
 
 
@@ -78,17 +78,17 @@ _VANTAGE_BY_WITNESS = {
 class Timing:
     """How closely a symptom keeps to its cause, in seconds.
 
-    `is_exact` is False for a witness that reports once a period, whose times yield to those of an exact one.
+    `is_exact` is False for a signal that reports once a period, whose times yield to those of an exact one.
     """
 
     slack_s: float  # the two may begin so far apart
     late_s: float = 0.0  # the symptom may still begin so long after the cause has ended
     needs_s: float = 3.5  # without a second vantage point it has to last so long to be sure
     is_exact: bool = True
-    unseen_s: float = 0.0  # its cause may have been there for so long before its witness looked
+    unseen_s: float = 0.0  # its cause may have been there for so long before its signal looked
 
 
-MOMENT_S = 3.0  # two witnesses of one event report it within this time
+MOMENT_S = 3.0  # two signals of one event report it within this time
 _AS_STATED = Timing(MOMENT_S, needs_s=0.0)
 _BY_REFUSAL = Timing(15.0, MOMENT_S, needs_s=1.0)
 _BY_ANSWERS = Timing(10.0, 1.0)
@@ -121,102 +121,102 @@ class SymptomRow:
     """
 
     standing: Standing
-    witness: Witness
+    signal: Signal
     timing: Timing
     shows: Kind  # the kind of cause that it points to
     follows: Kind  # further kinds that can bring it about
     words: str
 
 
-def _fact(witness: Witness, shows: Kind, words: str) -> SymptomRow:
-    return SymptomRow(Standing.FACT, witness, _AS_STATED, shows, _NO_KIND, words)
+def _fact(signal: Signal, shows: Kind, words: str) -> SymptomRow:
+    return SymptomRow(Standing.FACT, signal, _AS_STATED, shows, _NO_KIND, words)
 
 
-def _hint(witness: Witness, follows: Kind, words: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
-    return SymptomRow(Standing.HINT, witness, timing, _NO_KIND, follows, words)
+def _hint(signal: Signal, follows: Kind, words: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
+    return SymptomRow(Standing.HINT, signal, timing, _NO_KIND, follows, words)
 
 
 def _complaint(words: str, standing: Standing = Standing.ECHO) -> SymptomRow:
     return SymptomRow(
-        standing, Witness.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
+        standing, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
     )
 
 
 _sign, _echo, _spread = (partial(SymptomRow, s) for s in (Standing.SIGN, Standing.ECHO, Standing.SPREAD))
 # fmt: off
 SYMPTOMS: Mapping[Symptom, SymptomRow] = {
-    Symptom.CRASHED: _fact(Witness.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
-    Symptom.EXITED: _fact(Witness.STATE, Kind.OUTAGE, "{container} {other}"),
-    Symptom.RESTARTING: _fact(Witness.STATE, Kind.OUTAGE, "{container} [keeps|kept] being restarted"),
-    Symptom.STOPPING: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} was asked to stop"),
-    Symptom.OOM: _fact(Witness.ENGINE, Kind.OUTAGE, "the kernel killed {it} at its memory limit"),
-    Symptom.PAUSED: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} [is|was] paused"),
-    Symptom.NO_NETWORK: _fact(Witness.ENGINE, Kind.OUTAGE, "{container} [is|was] running without a network"),
-    Symptom.CPU_LIMITED: _fact(Witness.ENGINE, Kind.CPU, "{its} CPU limit was cut to {other}"),
-    Symptom.MEMORY_LIMITED: _fact(Witness.ENGINE, Kind.MEMORY, "{its} memory limit was cut to {value} MiB"),
-    Symptom.EVICTED: _fact(Witness.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
-    Symptom.HELD_AS_SLOW: _fact(Witness.PD, Kind.SETTING, "PD {other} {it} because it was slow"),
+    Symptom.CRASHED: _fact(Signal.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
+    Symptom.EXITED: _fact(Signal.STATE, Kind.OUTAGE, "{container} {other}"),
+    Symptom.RESTARTING: _fact(Signal.STATE, Kind.OUTAGE, "{container} [keeps|kept] being restarted"),
+    Symptom.STOPPING: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} was asked to stop"),
+    Symptom.OOM: _fact(Signal.ENGINE, Kind.OUTAGE, "the kernel killed {it} at its memory limit"),
+    Symptom.PAUSED: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} [is|was] paused"),
+    Symptom.NO_NETWORK: _fact(Signal.ENGINE, Kind.OUTAGE, "{container} [is|was] running without a network"),
+    Symptom.CPU_LIMITED: _fact(Signal.ENGINE, Kind.CPU, "{its} CPU limit was cut to {other}"),
+    Symptom.MEMORY_LIMITED: _fact(Signal.ENGINE, Kind.MEMORY, "{its} memory limit was cut to {value} MiB"),
+    Symptom.EVICTED: _fact(Signal.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
+    Symptom.HELD_AS_SLOW: _fact(Signal.PD, Kind.SETTING, "PD {other} {it} because it was slow"),
     Symptom.STORE_LIMITED: _fact(
-        Witness.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
-    Symptom.SCHEDULING_STOPPED: _fact(Witness.PD, Kind.SETTING, "PD's {other}"),
-    Symptom.LEADERS_SHUFFLED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] shuffle-leader-scheduler"),
-    Symptom.REGIONS_SHUFFLED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] shuffle-region-scheduler"),
-    Symptom.REGIONS_MERGED: _fact(Witness.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
+        Signal.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
+    Symptom.SCHEDULING_STOPPED: _fact(Signal.PD, Kind.SETTING, "PD's {other}"),
+    Symptom.LEADERS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-leader-scheduler"),
+    Symptom.REGIONS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-region-scheduler"),
+    Symptom.REGIONS_MERGED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
     Symptom.UNPLACED: _fact(
-        Witness.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
+        Signal.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
     Symptom.SNAPSHOTS_NEEDED: _fact(
-        Witness.METRICS, _NO_KIND, "{it} got whole copies (snapshots) of {value} of its regions"),
-    Symptom.VIOLATION: _fact(Witness.CLIENT, _NO_KIND, "{other}"),
+        Signal.METRICS, _NO_KIND, "{it} got whole copies (snapshots) of {value} of its regions"),
+    Symptom.VIOLATION: _fact(Signal.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(
-        Standing.LOAD, Witness.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
+        Standing.LOAD, Signal.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
         "the stores [get|got] {value} times the load that our client explains"),
 
-    Symptom.REFUSED: _sign(Witness.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
-    Symptom.CLOSED: _sign(Witness.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
+    Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
+    Symptom.CLOSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),
     Symptom.SILENT: _sign(
-        Witness.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not answer"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{its} port [does|did] not answer"),
     Symptom.UNREACHABLE: _sign(
-        Witness.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [cannot|could not] be reached"),
-    Symptom.NO_LINES: _sign(Witness.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [prints|printed] nothing"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.OUTAGE, _PROCESS_KINDS, "{it} [cannot|could not] be reached"),
+    Symptom.NO_LINES: _sign(Signal.CLIENT, _BY_ANSWERS, Kind.OUTAGE, _NO_KIND, "{it} [prints|printed] nothing"),
     Symptom.PATCHY: _sign(
-        Witness.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value} % of the requests to {it} [get|got] no answer"),
+        Signal.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value} % of the requests to {it} [get|got] no answer"),
     Symptom.DELAYED: _sign(
-        Witness.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
+        Signal.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
         "{it} [responds|responded] in {value} ms (normally {usual} ms)"),
     Symptom.RESENDS: _sign(
-        Witness.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [have|had] to be sent again"),
-    Symptom.FAR: _sign(Witness.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "a round trip to {it} [takes|took] {value} ms"),
+        Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [have|had] to be sent again"),
+    Symptom.FAR: _sign(Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "a round trip to {it} [takes|took] {value} ms"),
     Symptom.PEERS_SLOW: _sign(
-        Witness.LINKS, _BY_SAMPLE, Kind.PATH, _WORK_KINDS | _RAFT_KINDS,
+        Signal.LINKS, _BY_SAMPLE, Kind.PATH, _WORK_KINDS | _RAFT_KINDS,
         "{its} links to the other stores [are|were] slow"),
     Symptom.PEERS_LOST: _sign(
-        Witness.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
+        Signal.METRICS, _BY_SAMPLE, Kind.PEER_LINK, _PROCESS_KINDS,
         "the other stores [report|reported] no link to {it}"),
     Symptom.THROTTLED: _sign(
-        Witness.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
+        Signal.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
     Symptom.FEWER_CORES: _sign(
-        Witness.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {usual} cores to {value}"),
+        Signal.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {usual} cores to {value}"),
     Symptom.DISK_WAITS: _sign(
-        Witness.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
+        Signal.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
         "a write to {its} log [takes|took] {value} ms (normally {usual} ms)"),
     Symptom.DISK_HANGS: _sign(
-        Witness.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
+        Signal.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
         "{it} [answers|answered], but [finishes|finished] no write"),
     Symptom.DISK_FULL: _sign(
-        Witness.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
-    Symptom.NO_SPACE: _sign(Witness.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [sees|saw] no space left on {it}"),
+        Signal.METRICS, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "{it} [reports|reported] no space for writes"),
+    Symptom.NO_SPACE: _sign(Signal.PD, _BY_THE_MINUTE, Kind.DISK, _NO_KIND, "PD [sees|saw] no space left on {it}"),
     Symptom.LEADER_UNSTABLE: _sign(
-        Witness.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "PD's leader changed {value} times, in turn to {other}"),
+        Signal.MEMBERS, _BY_ANSWERS, Kind.SETTING, _NO_KIND, "PD's leader changed {value} times, in turn to {other}"),
 
     Symptom.HEARTBEAT_LATE: _echo(
-        Witness.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
+        Signal.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
         "PD [gets|got] no heartbeat from {it}"),
     Symptom.DISCONNECTED: _echo(
-        Witness.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
+        Signal.HEARTBEATS, _BY_SAMPLE, Kind.PD_LINK | Kind.OUTAGE, _PROCESS_KINDS | Kind.DISK,
         "PD [calls|called] {it} {other}"),
     Symptom.LEADER_MOVED: _echo(
-        Witness.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD's leadership moved from {it} to {other}"),
+        Signal.MEMBERS, _BY_ELECTION, Kind.SETTING, _RAFT_KINDS, "PD's leadership moved from {it} to {other}"),
     Symptom.CLIENT_REFUSED: _complaint("[is|was] refused by {it}"),
     Symptom.CLIENT_RESET: _complaint("had its connection reset by {it}"),
     Symptom.CLIENT_NO_SUCH_HOST: _complaint("[finds|found] no address for {it}"),
@@ -225,58 +225,58 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
 
     Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", Standing.SPREAD),
     Symptom.SLOW: _spread(
-        Witness.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
+        Signal.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
         "{it} often [responds|responded] in {value} ms (normally {usual} ms)"),
     Symptom.CPU_WAITS: _spread(
-        Witness.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
+        Signal.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
         "{its} requests [wait|waited] {value} ms for a thread (normally {usual} ms)"),
     Symptom.COMMIT_WAITS: _spread(
-        Witness.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
+        Signal.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
         "{its} commits [take|took] {value} ms (normally {usual} ms)"),
     Symptom.SLOW_SCORE: _spread(
-        Witness.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
+        Signal.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
         "{its} slow score [is|was] {value} (1 is healthy)"),
     Symptom.NETWORK_SCORE: _spread(
-        Witness.PD, _DRAWN_OUT, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
+        Signal.PD, _DRAWN_OUT, Kind.PEER_LINK | Kind.PATH, _PROCESS_KINDS,
         "the other stores [rate|rated] their links to {it} as slow"),
     Symptom.PEERS_PENDING: _spread(
-        Witness.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
+        Signal.PD, Timing(20.0, 25.0, is_exact=False), Kind.PEER_LINK, _RAFT_KINDS,
         "leaders left {it} although its heartbeats [arrive|arrived], and replicas [lag|lagged] behind"),
     Symptom.UNHEALTHY: _spread(
-        Witness.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
+        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "{other} [cannot|could not] reach {it}"),
     Symptom.LEADER_LOST: _spread(
-        Witness.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [gets|got] an answer from the leader"),
+        Signal.MEMBERS, _BY_COMPLAINT, Kind.OUTAGE, _RAFT_KINDS, "no PD member [gets|got] an answer from the leader"),
     Symptom.HOST_WAITS: _spread(
-        Witness.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
+        Signal.METRICS, _DRAWN_OUT, Kind.LOAD, _HARM_KINDS,
         "all stores [wait|waited] at least {value} times as long as usual"),
-    Symptom.STALLED: _spread(Witness.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [get|got] nothing done"),
+    Symptom.STALLED: _spread(Signal.CLIENT, _AS_FELT, _HARM_KINDS, _NO_KIND, "{other} [get|got] nothing done"),
     Symptom.UNSERVED: _spread(
-        Witness.READS, _AS_FELT, _HARM_KINDS, _NO_KIND,
+        Signal.READS, _AS_FELT, _HARM_KINDS, _NO_KIND,
         "{value} of {other} sampled regions [serve|served] no read, most of them led by {it}"),
     Symptom.READS_SLOW: _spread(
-        Witness.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
+        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
         "a read from {it} [takes|took] {value} ms (normally {usual} ms)"),
     Symptom.FALLEN: _spread(
-        Witness.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {usual})"),
+        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {usual})"),
     Symptom.CLIENT_SLOW: _spread(
-        Witness.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {usual} ms)"),
+        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {usual} ms)"),
 
-    Symptom.HANGS: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
-    Symptom.OUT_OF_REACH: _hint(Witness.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
-    Symptom.LONG_TAIL: _hint(Witness.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
-    Symptom.ALL_LATE: _hint(Witness.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
-    Symptom.QUEUED: _hint(Witness.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),
+    Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
+    Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
+    Symptom.LONG_TAIL: _hint(Signal.DELAY, _WORK_KINDS | _RAFT_KINDS, "some of {its} answers [take|took] {value} ms"),
+    Symptom.ALL_LATE: _hint(Signal.DELAY, _NO_KIND, "most components [answer|answered] late in the same seconds"),
+    Symptom.QUEUED: _hint(Signal.PATH, _PROCESS_KINDS, "{its} packets [wait|waited] in a queue for up to {value} ms"),
     Symptom.CAPPED: _hint(
-        Witness.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a {other} {value} kB a second"),
-    Symptom.PD_LOST: _hint(Witness.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} own requests to PD [fail|failed]"),
+        Signal.ENGINE, _PROCESS_KINDS | Kind.CLIENT_LINK, "{it} [sends|sent] a {other} {value} kB a second"),
+    Symptom.PD_LOST: _hint(Signal.METRICS, _PROCESS_KINDS | Kind.PD_LINK, "{its} own requests to PD [fail|failed]"),
     Symptom.LEADERS_LEFT: _hint(
-        Witness.PD, _RAFT_KINDS | Kind.SETTING,
+        Signal.PD, _RAFT_KINDS | Kind.SETTING,
         "{its} leaders moved to {other}", Timing(MOMENT_S, 15.0, is_exact=False)),
-    Symptom.LEADER_GONE: _hint(Witness.MEMBERS, Kind.OUTAGE, "the other members [are|were] refused by {it}"),
-    Symptom.CLOSING: _hint(Witness.MEMBERS, Kind.OUTAGE, "{it} said that it was shutting down"),
-    Symptom.ALL_BUSY: _hint(Witness.REQUESTS, Kind.LOAD, "the additional load [goes|went] to all stores that lead"),
-    Symptom.ONE_BUSY: _hint(Witness.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
-    Symptom.CARRIES_ALL: _hint(Witness.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
+    Symptom.LEADER_GONE: _hint(Signal.MEMBERS, Kind.OUTAGE, "the other members [are|were] refused by {it}"),
+    Symptom.CLOSING: _hint(Signal.MEMBERS, Kind.OUTAGE, "{it} said that it was shutting down"),
+    Symptom.ALL_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "the additional load [goes|went] to all stores that lead"),
+    Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
+    Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
     # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
     Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", Standing.HINT),
     Symptom.CLIENT_BUSY: _complaint("[is|was] told to wait by {it}", Standing.HINT),

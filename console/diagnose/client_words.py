@@ -44,7 +44,7 @@ def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
 
 
 def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:
-    counter = "TiDB's" if load.witness == "tidb" else "the stores'"
+    counter = "TiDB's" if load.counted_by == "tidb" else "the stores'"
     return f"By {counter} counters, other clients stalled for about {format_duration(stall_s)}."
 
 
@@ -74,14 +74,14 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
     rate = load.latest if is_open else load.lowest
     if rate >= MIN_NORMAL_SHARE * load.usual:
         return ""
-    counter, unit = ("TiDB's", "statements/s") if load.witness == "tidb" else ("The stores'", "requests/s")
+    counter, unit = ("TiDB's", "statements/s") if load.counted_by == "tidb" else ("The stores'", "requests/s")
     verb = "have fallen" if is_open else "fell"
     return f"{counter} counters {verb} from {_format_rate(load.usual)} to {_format_rate(rate)} {unit}."
 
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
-    who = "The check's clients" if load.witness == "check" else "Clients"
+    who = "The check's clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
         if not load.usual:

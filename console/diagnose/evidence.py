@@ -10,7 +10,7 @@ from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, Witness
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, Signal, Standing
 from console.model.client_stats import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
@@ -29,14 +29,14 @@ MIN_FLAPS = 3
 MIN_FRESH_S = 16.0  # a missing heartbeat shows within this time
 MIN_STAYED_S = 25.0  # leaders that leave a store have left within this time
 HEALTHY_THROUGHPUT = 0.9  # of the usual throughput: the clients notice nothing worth reporting
-_NOISY_WITNESSES = (Witness.WAITS, Witness.SCORES, Witness.LINKS, Witness.HEARTBEATS)  # on a busy host
+_NOISY_SIGNALS = (Signal.WAITS, Signal.SCORES, Signal.LINKS, Signal.HEARTBEATS)  # on a busy host
 _SILENCE_SYMPTOMS = (Symptom.SILENT, Symptom.UNREACHABLE)
 _OUTAGE_SYMPTOMS = (*_SILENCE_SYMPTOMS, Symptom.REFUSED, Symptom.CLOSED)
 
 
 @dataclass
 class Evidence:
-    """The clues present for one component, each with the line that says so, and the witnesses that could show more.
+    """The clues present for one component, each with the line that says so, and the signals that could show more.
 
     A clue that takes longer than that to show is not missing yet.
     """
@@ -46,8 +46,8 @@ class Evidence:
     elapsed: float  # for how many seconds the cause has lasted
     clues: dict[str, str] = field(default_factory=dict)
     weak: set[str] = field(default_factory=set)  # clues that may be noise
-    witnesses: set[Witness] = field(default_factory=set)
-    impossible: set[str] = field(default_factory=set)  # on this platform, although their witness is there
+    signals: set[Signal] = field(default_factory=set)
+    impossible: set[str] = field(default_factory=set)  # on this platform, although their signal is there
     platform: str = DOCKER  # the name of the engine's vantage point
 
     def add_clue(self, clue: str, line: str = "") -> None:
@@ -55,9 +55,9 @@ class Evidence:
         self.clues.setdefault(clue, line)
 
     def is_missing(self, clue: str) -> bool:
-        """Return whether a witness that could show this clue is there and does not show it."""
-        witness = SYMPTOMS[Symptom(clue)].witness if clue in SYMPTOMS else Witness.PORT  # of the clues, only a port's
-        return clue not in self.clues and witness in self.witnesses and clue not in self.impossible
+        """Return whether a signal that could show this clue is there and does not show it."""
+        signal = SYMPTOMS[Symptom(clue)].signal if clue in SYMPTOMS else Signal.PORT  # of the clues, only a port's
+        return clue not in self.clues and signal in self.signals and clue not in self.impossible
 
 
 def format_evidence(finding: Finding, began: float, text: str = "", *, platform: str = DOCKER) -> str:
@@ -117,7 +117,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
         blind: The engine's flags are not looked at.
     """
     evidence = read_findings(incident, cluster, component)
-    _add_witnesses(evidence, cluster, blind)
+    _add_signals(evidence, cluster, blind)
     _weaken_rough_cap(evidence, incident)
     _add_what_is_well(evidence, cluster, incident.began)
     _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
@@ -134,7 +134,7 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
     evidence.add_clue(finding.symptom, line)
     if is_silent_end(finding):
         evidence.add_clue(Clue.SILENT_END, line)
-    if not finding.alone and SYMPTOMS[finding.symptom].witness in _NOISY_WITNESSES:
+    if not finding.alone and SYMPTOMS[finding.symptom].signal in _NOISY_SIGNALS:
         evidence.weak.add(finding.symptom)
     if finding.symptom in _OUTAGE_SYMPTOMS and finding.times > 1:
         line = format_evidence(finding, began, f"it came and went {finding.times} times")
@@ -145,25 +145,25 @@ def _add_finding(evidence: Evidence, finding: Finding, began: float, end: float)
         evidence.add_clue(Clue.CAME_BACK, f"its port answered again after {lasted_s:.0f} s")
 
 
-def _add_witnesses(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
+def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     name = evidence.component
     store = cluster.stores.get(name)
     port = cluster.get_port_probe(name)
     is_member = name in cluster.members
     is_probed = bool(port.at or (is_member and name in cluster.probes))
     has_metrics = bool(store and store.metrics and "append_n" in store.metrics.rates)  # more than its CPU time
-    for witnesses, is_present in (
-        ((Witness.ENGINE,), name in cluster.instances and not blind),
-        ((Witness.PORT, Witness.TIMEOUT), is_probed),
-        ((Witness.DELAY,), not is_member and port.rtt_usual_ms is not None),
-        ((Witness.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
-        ((Witness.METRICS, Witness.WAITS), has_metrics),
-        ((Witness.PD, Witness.MEMBERS), bool(cluster.members)),
-        ((Witness.HEARTBEATS,), bool(cluster.members) and store is not None),
-        ((Witness.READS,), cluster.reads.find_present_round(cluster.t) is not None),
-        ((Witness.CLIENT,), len(cluster.workload.intervals) >= MIN_USUAL_INTERVALS),
+    for signals, is_present in (
+        ((Signal.ENGINE,), name in cluster.instances and not blind),
+        ((Signal.PORT, Signal.TIMEOUT), is_probed),
+        ((Signal.DELAY,), not is_member and port.rtt_usual_ms is not None),
+        ((Signal.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
+        ((Signal.METRICS, Signal.WAITS), has_metrics),
+        ((Signal.PD, Signal.MEMBERS), bool(cluster.members)),
+        ((Signal.HEARTBEATS,), bool(cluster.members) and store is not None),
+        ((Signal.READS,), cluster.reads.find_present_round(cluster.t) is not None),
+        ((Signal.CLIENT,), len(cluster.workload.intervals) >= MIN_USUAL_INTERVALS),
     ):
-        evidence.witnesses.update(witnesses if is_present else ())
+        evidence.signals.update(signals if is_present else ())
     if not cluster.traits.shows_networks:
         evidence.impossible.add(Symptom.NO_NETWORK)
 
@@ -172,7 +172,7 @@ def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
     """Mark a rate that is only nearly constant as weak, unless the kernel's count of the path would show a loss."""
     findings = list_findings(incident, evidence.component)
     is_rough = any(f.symptom is Symptom.CAPPED and f.other == NEARLY_CONSTANT for f in findings)
-    if is_rough and Witness.PATH not in evidence.witnesses:
+    if is_rough and Signal.PATH not in evidence.signals:
         evidence.weak.add(Symptom.CAPPED)
 
 

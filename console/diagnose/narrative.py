@@ -38,7 +38,7 @@ _TOLD_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
     *(Symptom.CLOSED, Symptom.STOPPING, Symptom.READS_SLOW),
 )
-# These come and go, so what a witness sees at one moment may be wrong at the next.
+# These come and go, so what a signal sees at one moment may be wrong at the next.
 _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
@@ -203,7 +203,7 @@ def _lower_first(text: str) -> str:
 
 
 def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str) -> Iterator[str]:
-    """Yield how we know: the strongest findings, one of each witness; of several components one each.
+    """Yield how we know: the strongest findings, one of each signal; of several components one each.
 
     Args:
         headline: The template of the first sentence, whose words are not repeated.
@@ -224,7 +224,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
         findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))
         strongest: dict[object, Finding] = {}
         for finding in findings:
-            strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].witness, finding)
+            strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal, finding)
         for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
             is_named = names == [finding.component] and "{c}" in signature.during
             yield _tell_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)

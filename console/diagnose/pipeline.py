@@ -125,7 +125,7 @@ class DiagnosisPipeline:
     def _rank_hypotheses(self, incident: Incident, previous: JudgedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank the explanations anew.
 
-        An inferred name stays once it is sure, or once its cause is over and no witness has more to say about it: what
+        An inferred name stays once it is sure, or once its cause is over and no signal has more to say about it: what
         the cluster shows from then on belongs to other causes.
         """
         is_same = previous is not None and not incident.facts and previous.incident.components == incident.components

@@ -49,7 +49,7 @@ def take_sample(cluster: Cluster, t: float, phase: str, incidents: Sequence[Inci
         placement=hash_placement(cluster),
         outdated_percent=measures.measure_outdated_coverage(cluster),
         bad_sight=describe_bad_sight(cluster),
-        counted_by=cluster.workload.witness,
+        counted_by=cluster.workload.counted_by,
         stalled_s=measure_present_stall(cluster),
     )
 
@@ -379,7 +379,7 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
 def is_load_heard(samples: Sequence[Sample]) -> bool:
     """Return whether a load generator has told its own count, which is the best source on what clients felt."""
     counted = [sample.counted_by for sample in samples if sample.ops is not None]
-    return bool(counted) and all(witness == "client" for witness in counted)
+    return bool(counted) and all(counted_by == "client" for counted_by in counted)
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:

@@ -78,7 +78,7 @@ class Waits:
 class LoadStats:
     """The statistics of the load, by the count of a client or of the servers. Rates are operations a second."""
 
-    witness: str  # as `Workload.witness`
+    counted_by: str  # as `Workload.counted_by`
     is_by_client: bool
     usual: float | None  # None if too little was counted before
     lowest: float
@@ -114,7 +114,7 @@ class ClientStats:
     @property
     def stalled_s(self) -> float | None:
         """The longest stall by the best source, 0 if there was none; None if that was not measured."""
-        if self.load is not None and self.load.witness == "client":
+        if self.load is not None and self.load.counted_by == "client":
             return self.load.stall.longest_s if self.load.stall.has_happened else 0.0
         if self.longer_stall_s is not None:
             return self.longer_stall_s
@@ -188,7 +188,7 @@ def _build_load_stats(load: Workload, began: float, ended: float | None, now: fl
     usual = median(i.ops for i in before) if len(before) >= MIN_USUAL_INTERVALS else None
     lowest = min(fmean(run) for run in _list_runs([i.ops for i in since]))
     return LoadStats(
-        witness=load.witness,
+        counted_by=load.counted_by,
         is_by_client=not load.by_stores,
         usual=usual,
         lowest=min(lowest, since[-1].ops),

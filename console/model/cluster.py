@@ -280,7 +280,7 @@ class SummaryCounters(Struct, frozen=True):
 MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood
 
 
-CLIENT_WITNESSES = ("client", "check")  # those that count their own operations
+COUNTING_CLIENTS = ("client", "check")  # those that count their own operations
 
 
 class Workload(Struct, frozen=True):
@@ -302,7 +302,7 @@ class Workload(Struct, frozen=True):
     by_check: bool = False  # the intervals are of the clients of the consistency check
 
     @property
-    def witness(self) -> str:
+    def counted_by(self) -> str:
         """The source of the intervals: `client`, `check`, `tidb` or `stores`."""
         if self.by_stores:
             return "tidb" if self.by_sql else "stores"

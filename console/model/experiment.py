@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from .cluster import CLIENT_WITNESSES, EMPTY_MAPPING
+from .cluster import COUNTING_CLIENTS, EMPTY_MAPPING
 from .consistency import CheckState
 from .crash import Crash
 from .exit_codes import ExitCode
@@ -288,13 +288,13 @@ class Sample:
     placement: int | None = None  # a checksum of the numbers of leaders and replicas of each store
     outdated_percent: float = 0.0  # the part of `coverage_percent` whose leaders PD counts on lost stores
     bad_sight: str = ""  # why the console could not see the cluster well
-    counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.witness`
+    counted_by: str = "client"  # the source of `ops`, `latency_ms` and `errors_percent`, as `Workload.counted_by`
     stalled_s: float | None = None  # for how long the console's own reads have been stalled; None if it does not read
 
     @property
     def is_by_client(self) -> bool:
         """Whether a client has counted its own operations. The servers' counters cannot know how long one waits."""
-        return self.counted_by in CLIENT_WITNESSES
+        return self.counted_by in COUNTING_CLIENTS
 
 
 @dataclass(frozen=True, slots=True)

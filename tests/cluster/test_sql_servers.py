@@ -119,18 +119,18 @@ def _scrape(cluster: Cluster, rounds: range, per_round: int | None) -> Cluster:
 
 def test_the_load_is_that_of_tidb_while_it_serves_and_after_its_death() -> None:
     cluster = _scrape(fold(Cluster(), _list_container(Role.TIDB)), range(6), 500)
-    assert cluster.workload.witness == "tidb"
+    assert cluster.workload.counted_by == "tidb"
     assert [measure_cluster(name, cluster) for name in ("throughput", "latency", "errors")] == pytest.approx(
         [200, 4, 20]
     )
     cluster = _scrape(fold(cluster, Observation(27, "a", "status", REFUSED)), range(6, 9), None)
-    assert (cluster.workload.witness, measure_cluster("throughput", cluster)) == ("tidb", 0)
-    assert _scrape(cluster, range(9, 150), None).workload.witness == "stores"
+    assert (cluster.workload.counted_by, measure_cluster("throughput", cluster)) == ("tidb", 0)
+    assert _scrape(cluster, range(9, 150), None).workload.counted_by == "stores"
 
 
 def test_an_idle_tidb_and_a_client_that_is_heard_come_before_tidbs_counters() -> None:
     start = fold(Cluster(), _list_container(Role.TIDB))
-    assert _scrape(start, range(6), 0).workload.witness == "stores"
+    assert _scrape(start, range(6), 0).workload.counted_by == "stores"
     line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"
     heard = fold_all([Observation(26, YCSB, "line", line)], _scrape(start, range(6), 500))
-    assert _scrape(heard, range(6, 9), 500).workload.witness == "client"
+    assert _scrape(heard, range(6, 9), 500).workload.counted_by == "client"

@@ -26,7 +26,7 @@ FAULT_BY_FACT = {
 
 
 def build(symptom: Symptom, component: str | None, began: float, ended: float, **more: object) -> Finding:
-    vantage, fault = SYMPTOMS[symptom].witness.vantage, FAULT_BY_FACT.get(symptom)
+    vantage, fault = SYMPTOMS[symptom].signal.vantage, FAULT_BY_FACT.get(symptom)
     return replace(
         Finding(vantage, symptom, component, began, began, symptom.value, cleared=ended, fault=fault), **more
     )

@@ -65,7 +65,7 @@ def test_scores_that_rise_together_come_from_the_host() -> None:
 
 
 @pytest.mark.parametrize(("before", "alone"), [(1, True), (82, False)])
-def test_a_score_that_was_high_already_needs_a_second_witness(before: int, alone: bool) -> None:
+def test_a_score_that_was_high_already_needs_a_second_signal(before: int, alone: bool) -> None:
     clusters = [report_scores(10.0 * n, 1, before, 1, appends=0) for n in range(5)]
     finding = judge_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
     assert finding is not None
@@ -73,7 +73,7 @@ def test_a_score_that_was_high_already_needs_a_second_witness(before: int, alone
 
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
-def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_witness(pressure: float, alone: bool) -> None:
+def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_signal(pressure: float, alone: bool) -> None:
     before, later = report_scores(10, 1, 1, 1, appends=70), report_scores(30, 1, 85, 1)
     stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
     finding = judge_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))

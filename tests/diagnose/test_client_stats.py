@@ -146,7 +146,7 @@ def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
         describe_client_stats(build_client_stats(cluster, 18.0, 28.0), is_open=False)
         == "The check's clients stalled for 6 s."
     )
-    assert (cluster.workload.witness, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
+    assert (cluster.workload.counted_by, cluster.workload.intervals[-1].mean_us) == ("check", pytest.approx(4000))
     assert fold(cluster, Observation(31, CHECK, "state", {"run": "a", "phase": "ended"})).workload.finished
 
 

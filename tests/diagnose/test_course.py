@@ -85,7 +85,7 @@ def test_a_loss_that_leaves_a_nearly_constant_rate_is_not_called_a_cap(seed: int
     assert FaultWord.BANDWIDTH not in {d.fault for d in told}
 
 
-def test_a_cap_is_given_as_the_rival_of_a_loss_where_no_witness_tells_them_apart() -> None:
+def test_a_cap_is_given_as_the_rival_of_a_loss_where_no_signal_tells_them_apart() -> None:
     last = Stage(2).play("loss", "tikv1", 30)[-1]
     assert last.confidence < SURE_CONFIDENCE
     assert last.narrative.endswith("It may also be a bandwidth cap.")

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
@@ -22,8 +22,8 @@ CLUES = sorted({clue for s in SIGNATURES for clue in s.weights})
 
 
 def score_clues(signature: Signature, present: set[str], elapsed: float = 60.0, *, is_seen: bool = True) -> float:
-    witnesses = set(Witness) if is_seen else set()
-    evidence = Evidence("tikv1", Role.STORE, elapsed, {clue: clue for clue in present}, witnesses=witnesses)
+    signals = set(Signal) if is_seen else set()
+    evidence = Evidence("tikv1", Role.STORE, elapsed, {clue: clue for clue in present}, signals=signals)
     return score_signature(signature, evidence).score
 
 

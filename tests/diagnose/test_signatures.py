@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.cli.main import run
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.diagnose.evidence import Evidence
 from console.diagnose.rules import rank_signatures
 from console.diagnose.signatures import CLUE_WORDS, load_signatures, load_tables, parse_signature
@@ -45,28 +45,28 @@ WINS = {
 }
 
 
-def rank_faults(component: str, clues: str, witnesses: set[Witness]) -> list[tuple[str, float]]:
+def rank_faults(component: str, clues: str, signals: set[Signal]) -> list[tuple[str, float]]:
     assert set(clues.split()) <= CLUE_WORDS
-    evidence = Evidence(component, guess_role(component), LATE_S, {c: c for c in clues.split()}, witnesses=witnesses)
+    evidence = Evidence(component, guess_role(component), LATE_S, {c: c for c in clues.split()}, signals=signals)
     return [(scored.signature.fault, scored.score) for scored in rank_signatures([evidence])]
 
 
 @pytest.mark.parametrize("fault", [f for f, s in load_signatures().items() if s.weights and f != FaultWord.ONE_WAY])
 def test_every_signature_can_win(fault: str) -> None:
     assert fault in WINS, f"put into WINS of this file what is seen when {fault} is the answer"
-    best, second = rank_faults(*WINS[fault], set(Witness) - {Witness.ENGINE})[:2]
+    best, second = rank_faults(*WINS[fault], set(Signal) - {Signal.ENGINE})[:2]
     assert best[0] == fault
     assert best[1] > second[1]
 
 
 def test_a_cut_in_one_direction_is_the_closest_rival_of_a_full_cut() -> None:
     """TCP needs both directions, so the two look the same."""
-    ranked = rank_faults(*WINS[FaultWord.ISOLATE_PEERS], set(Witness))
+    ranked = rank_faults(*WINS[FaultWord.ISOLATE_PEERS], set(Signal))
     assert [fault for fault, _ in ranked[:2]] == [FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY]
 
 
 def test_what_fits_nothing_is_unknown() -> None:
-    assert rank_faults(*WINS[FaultWord.UNKNOWN], set(Witness))[0][0] == FaultWord.UNKNOWN
+    assert rank_faults(*WINS[FaultWord.UNKNOWN], set(Signal))[0][0] == FaultWord.UNKNOWN
 
 
 def test_every_word_of_an_answer_has_a_signature() -> None:

@@ -79,7 +79,7 @@ def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str,
         await asyncio.sleep(5.5)
         assert list_counts(session) == pytest.approx([RATE] * 5, abs=2)
         assert sum(writes) / len(writes) == pytest.approx(share, rel=0.5)
-        assert (session.view().load_on, session.view().cluster.workload.witness) == (True, "client")
+        assert (session.view().load_on, session.view().cluster.workload.counted_by) == (True, "client")
         assert await session.operations.toggle_load() == "load off: its records are removed"
         assert (world.raw.committed, session.view().load_on) == ({}, None)
         assert not await session.components.actor.db.fetch_rows("SELECT 1 FROM check_keys")

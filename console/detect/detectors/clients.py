@@ -8,7 +8,7 @@ from statistics import median
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.client_stats import MAX_STALLED_SHARE, MIN_DELAY_MS, MIN_RESUMED_SHARE, MIN_SLOWDOWN
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
@@ -44,7 +44,7 @@ class _IntervalDetector(Detector):
             ledger.clear_all(self.raises)
         for interval in find_newer_intervals(load, self._judged_at):
             self._judged_at = interval.t
-            if not ledger.noise.is_void(Witness.PACE):
+            if not ledger.noise.is_void(Signal.PACE):
                 self._judge_interval(interval, load, ledger)
 
     @abstractmethod
@@ -64,7 +64,7 @@ class ThroughputDetector(_IntervalDetector):
         series = self._series
         alone = not load.by_stores
         # The client's own total tells what it did before the session.
-        average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.witness == "client" else 0.0
+        average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
         usual = series.usual or average
         low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * usual, reversed(load.intervals)))
         stalled = sum(i.ops <= MAX_STALLED_SHARE * usual for i in low)
@@ -121,7 +121,7 @@ _MIN_COUNT_BY_COMPLAINT = {Complaint.NO_SUCH_HOST: 2, Complaint.DEADLINE: 4}  # 
 
 class ClientLogDetector(Detector):
     """Detector of a client that prints nothing, which is not zero throughput, and of errors in its log that name a
-    component (docs/facts/tikv.md 0.5: the fastest witness)."""
+    component (docs/facts/tikv.md 0.5: the fastest signal)."""
 
     raises = (Symptom.NO_LINES, *SYMPTOM_BY_COMPLAINT.values())
 
@@ -134,7 +134,7 @@ class ClientLogDetector(Detector):
         load = cluster.workload
         if (
             load.last_summary is not None
-            and load.witness == "client"
+            and load.counted_by == "client"
             and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
         ):
             _judge_silence(load.last_summary, cluster, ledger)
@@ -167,7 +167,7 @@ def _judge_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> Non
     source = cluster.sources.get("ycsb")
     engine = cluster.sources.get(name_engine_source(instance.host)) if instance and instance.host else None
     is_heard = (source is None or source.ok) and (engine is None or (engine.last_ok or 0.0) >= last + 2 * period_s)
-    if is_heard and not ledger.noise.is_void(Witness.PACE):
+    if is_heard and not ledger.noise.is_void(Signal.PACE):
         ledger.report(Symptom.NO_LINES, name, last_summary + period_s / 2)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.detect.ledger import Detector, Ledger, Samples
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, Member, Probe, StoreMetrics
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
@@ -62,14 +62,14 @@ class HungDiskDetector(Detector):
         is_behind = member.applied is not None and member.applied < newest
         if not is_behind or not member.has_etcd_leader or probe.lost:
             self._behind.pop(name, None)
-            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Witness.MEMBERS)
+            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
             return
         if name not in self._behind or self._behind[name][0] != member.applied:
             self._behind[name] = (member.applied, cluster.t)
-            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Witness.MEMBERS)
+            ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
         _, since = self._behind[name]
         if probe.reach is Reach.OK and probe.at - max(since, probe.since) >= MIN_BEHIND_S:
-            ledger.report(Symptom.DISK_HANGS, name, member.applied_at, witness=Witness.MEMBERS, is_extreme=True)
+            ledger.report(Symptom.DISK_HANGS, name, member.applied_at, signal=Signal.MEMBERS, is_extreme=True)
 
 
 def _has_run_between(metrics: StoreMetrics, probe: Probe) -> bool:

@@ -10,7 +10,7 @@ from statistics import median
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import WITHDRAWN, Detector, Ledger
-from console.detect.symptoms import MOMENT_S, Witness
+from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.consistency import CheckPhase
@@ -46,8 +46,8 @@ class _Round:
 class _Meter:
     """One measure of the load: stores get a fixed amount for each unit that the watched client offers."""
 
-    def __init__(self, witness: Witness, tuning: Tuning) -> None:
-        self.witness = witness
+    def __init__(self, signal: Signal, tuning: Tuning) -> None:
+        self.signal = signal
         self.judged_at = -1.0
         self._ratios = Baseline(tuning)
         self._usual: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
@@ -56,7 +56,7 @@ class _Meter:
     def judge_round(self, now: _Round, ledger: Ledger) -> None:
         self.judged_at = now.ended
         ratios = self._ratios
-        if ledger.noise.is_void(self.witness) and not ratios.is_unusual:
+        if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
             return
         usual_total = median(r.total for r in self._usual) if self._usual else 0.0
         has_grown = now.total >= max(
@@ -65,10 +65,10 @@ class _Meter:
         ratio = now.total / max(now.own, 1.0)
         ratio = ratio if has_grown or not ratios.deviates(ratio) else ratios.usual or ratio
         if not ratios.add_value(now.t, ratio):
-            ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.witness)
+            ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.signal)
         elif ratios.usual:
             growth = ratios.level / ratios.usual
-            ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, witness=self.witness)
+            ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, signal=self.signal)
         if ratios.deviates(ratio):
             self._votes[self._find_hot_store(now)] += 1
         elif not ratios.is_unusual and now.total:
@@ -77,7 +77,7 @@ class _Meter:
 
     def report_spread(self, ledger: Ledger) -> None:
         """Say where the additional load goes, unless one store served everything before."""
-        excess = ledger.find(Symptom.FOREIGN_LOAD, None, self.witness)
+        excess = ledger.find(Symptom.FOREIGN_LOAD, None, self.signal)
         if excess is None or max(self._find_shares().values(), default=1.0) > MAX_SHARE:
             for symptom in (Symptom.ONE_BUSY, Symptom.ALL_BUSY):
                 ledger.clear(symptom, None, self._ratios.since)
@@ -119,13 +119,13 @@ class ForeignLoadDetector(Detector):
         run = cluster.workload.counters.restarts, check and (check.run, check.phase), is_unsteady and cluster.t
         if run != self._run:
             self._run = run
-            self._meters = _Meter(Witness.REQUESTS, REQUESTS_PER_OP), _Meter(Witness.TRAFFIC, BYTES_PER_BYTE)
+            self._meters = _Meter(Signal.REQUESTS, REQUESTS_PER_OP), _Meter(Signal.TRAFFIC, BYTES_PER_BYTE)
             ledger.clear_all(self.raises)
         for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
             if (now := read_round(cluster, meter.judged_at)) is not None:
                 meter.judge_round(now, ledger)
             elif cluster.t - meter.judged_at > 2 * FRESH_SCRAPE_S:
-                ledger.clear(Symptom.FOREIGN_LOAD, None, meter.judged_at, meter.witness)
+                ledger.clear(Symptom.FOREIGN_LOAD, None, meter.judged_at, meter.signal)
         self._meters[0].report_spread(
             ledger
         )  # bytes do not tell it: every store that keeps a copy gets those of a write
@@ -139,7 +139,7 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
             if store.metrics.at <= after or "grpc_n" not in store.metrics.rates:
                 return None
             scrapes[name] = store.metrics
-    if not scrapes or cluster.workload.witness != "client":
+    if not scrapes or cluster.workload.counted_by != "client":
         return None
     began = min(m.at - m.seconds for m in scrapes.values())
     ended = max(m.at for m in scrapes.values())

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 
 from console.detect.baseline import Baseline
 from console.detect.ledger import Detector, Ledger, Samples
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.cluster import Cluster
 from console.model.reads import ReadRound
 from console.model.vocabulary import Symptom
@@ -28,7 +28,7 @@ class OwnReadsDetector(Detector):
         """Judge the latest round, if it is new. Without rounds nothing is known, so the findings end."""
         latest = cluster.reads.find_present_round(cluster.t)
         if latest is None:
-            if not ledger.noise.is_void(Witness.READS):
+            if not ledger.noise.is_void(Signal.READS):
                 self._stalled_store = None
                 ledger.clear_all(self.raises)
         elif self._samples.take("round", latest.t):
@@ -65,7 +65,7 @@ class OwnReadsDetector(Detector):
             if (name := names.get(read.store)) is not None:
                 fastest_ms[name] = min(read.ms, fastest_ms.get(name, read.ms))
         for name, ms in fastest_ms.items():
-            if not ledger.noise.is_void(Witness.PACE):
+            if not ledger.noise.is_void(Signal.PACE):
                 self._waits[name].add_value(latest.t, ms)
                 ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], alone=False)
         for name, series in self._waits.items():

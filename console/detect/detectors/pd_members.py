@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from console.detect.ledger import Detector, Ledger
-from console.detect.symptoms import MOMENT_S, Witness
+from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import Cluster, Member, Probe
 from console.model.observation import Reach
 from console.model.text import join_words
@@ -30,9 +30,9 @@ class PdMemberDetector(Detector):
         for name, member in cluster.members.items():
             asked = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
             if refused := [_find_down_since(p) for p in asked if p.reach is Reach.REFUSED]:
-                ledger.report(Symptom.REFUSED, name, min(refused), witness=Witness.MEMBERS)
+                ledger.report(Symptom.REFUSED, name, min(refused), signal=Signal.MEMBERS)
             elif answered := [p.at for p in asked if p.reach.answered]:
-                ledger.clear(Symptom.REFUSED, name, max(answered), Witness.MEMBERS)
+                ledger.clear(Symptom.REFUSED, name, max(answered), Signal.MEMBERS)
             if any(p.reach is Reach.ERROR and _CLOSING_MESSAGE in p.detail for p in asked):
                 ledger.report(Symptom.CLOSING, name, cluster.t)
             else:
@@ -47,7 +47,7 @@ def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     since = _find_down_since(probe)
     ping = cluster.get_port_probe(m.name)
     if probe.reach.answered:
-        ledger.clear(Symptom.SILENT, m.name, probe.at, Witness.MEMBERS)
+        ledger.clear(Symptom.SILENT, m.name, probe.at, Signal.MEMBERS)
     # A member that answers its ping is alive: the leader, to which it forwards the request, is silent.
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
         return
@@ -55,8 +55,8 @@ def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     others = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
     fine = [o.since for o in others if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
     is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
-    if is_long and not ledger.noise.is_void(Witness.TIMEOUT):
-        ledger.report(Symptom.SILENT, m.name, since, witness=Witness.MEMBERS)
+    if is_long and not ledger.noise.is_void(Signal.TIMEOUT):
+        ledger.report(Symptom.SILENT, m.name, since, signal=Signal.MEMBERS)
 
 
 def _judge_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
@@ -145,7 +145,7 @@ def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
         for name in lost:
             for symptom in symptoms:
                 ledger.clear(symptom, name, max(served))
-    elif asked and not ledger.noise.is_void(Witness.TIMEOUT):
+    elif asked and not ledger.noise.is_void(Signal.TIMEOUT):
         leader = lost[0] if lost else cluster.leader
         onset = max([min(map(_find_down_since, asked)), *(p.last_ok for p in asked if p.last_ok is not None)])
         ledger.report(

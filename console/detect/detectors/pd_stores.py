@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from console.detect.ledger import Detector, Ledger
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.component import natural_sort_key
 from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
@@ -31,7 +31,7 @@ class PdStoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge heartbeat ages, states, space and leader counts."""
-        if ledger.noise.is_void(Witness.PD):
+        if ledger.noise.is_void(Signal.PD):
             return
         described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
         ledger.clear_all(self.raises, but=described)
@@ -95,10 +95,10 @@ class PdPeersDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Follow leaders and pending peers."""
-        if ledger.noise.is_void(Witness.PD):
+        if ledger.noise.is_void(Signal.PD):
             return
         # PD's own transfers are in its list of operators; elections are not.
-        is_explained = any("leader" in text for text in cluster.operators) or ledger.noise.is_void(Witness.HEARTBEATS)
+        is_explained = any("leader" in text for text in cluster.operators) or ledger.noise.is_void(Signal.HEARTBEATS)
         for name, store in cluster.stores.items():
             if store.pd is not None and store.pd.leaders is not None:
                 if store.pd.leaders < self._leaders.get(name, 0) and not is_explained:

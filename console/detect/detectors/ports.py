@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import list_published_probes
-from console.detect.symptoms import MOMENT_S, Witness
+from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.component_health import answers_directly
 from console.model.observation import Reach
@@ -103,7 +103,7 @@ class PatchyDetector(Detector):
 
     def _judge_outcome(self, name: str, outcomes: deque[tuple[float, bool]], probe: Probe, ledger: Ledger) -> None:
         if not probe.reach.answered:
-            if probe.reach is Reach.REFUSED or ledger.noise.is_void(Witness.TIMEOUT, name):
+            if probe.reach is Reach.REFUSED or ledger.noise.is_void(Signal.TIMEOUT, name):
                 return
             self._missed_at[name] = probe.at
         outcomes.append((probe.at, probe.reach.answered))

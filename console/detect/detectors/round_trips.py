@@ -14,7 +14,7 @@ from statistics import median
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import MIN_PROBED, list_published_probes
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
@@ -77,7 +77,7 @@ class RoundTripDetector(Detector):
         answered = []
         for name, probe in list_published_probes(cluster):
             if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
-                is_calm = not ledger.noise.is_void(Witness.DELAY, name) and not ledger.find(Symptom.SLOW, name)
+                is_calm = not ledger.noise.is_void(Signal.DELAY, name) and not ledger.find(Symptom.SLOW, name)
                 self._targets[name].add_answer(probe.at, ms, learn=is_calm)
                 answered.append(name)
         if not answered:
@@ -103,7 +103,7 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     if probe.reach is Reach.OK:
         return probe.rtt_ms
     is_single = probe.reach is Reach.SILENT and probe.misses <= MISSES_UNTIL_LOST and probe.rtt_usual_ms is not None
-    return TIMEOUT_MS if is_single and not ledger.noise.is_void(Witness.TIMEOUT, name) else None
+    return TIMEOUT_MS if is_single and not ledger.noise.is_void(Signal.TIMEOUT, name) else None
 
 
 def _judge_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:

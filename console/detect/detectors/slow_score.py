@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 
 from console.detect.ledger import Detector, Ledger, Samples
-from console.detect.symptoms import Witness
+from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.vocabulary import Symptom
 
@@ -40,7 +40,7 @@ class SlowScoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Judge the scores that rose a moment ago. If all disks' do, their host is slow, and no disk is the cause."""
-        if ledger.noise.is_void(Witness.PD):
+        if ledger.noise.is_void(Signal.PD):
             return
         described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
         fresh = [(name, pd) for name, pd in described.items() if self._samples.take(name, pd.at)]

@@ -1,6 +1,6 @@
 """The signatures, read from the TOML files of this folder: for each fault its clues, its sentences and its advice.
 
-A present clue adds its weight; a clue that a working witness does not show after some seconds adds its `missing`.
+A present clue adds its weight; a clue that a working signal does not show after some seconds adds its `missing`.
 Weights are log-likelihood ratios: 1 weak, 2 strong, 4 decisive, -8 a contradiction. Sources: docs/facts/tikv.md
 5.1-5.4, docs/facts/diagnosis.md 3.2 and 5.2, the recorded faults, and `chaos-console dev eval`. A fault that only a
 fact names has no weights.

@@ -69,14 +69,14 @@ def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
         return
     first, after = min(seen.items(), key=lambda s: float(s[1]))
     target = ", ".join(_read_names(facts, "intended")) or "the target"
-    witness = _VANTAGE_NAMES.get(str(first), str(first))
+    counted_by = _VANTAGE_NAMES.get(str(first), str(first))
     yield Contradiction(
         f"the health of {target}",
         Claim("PD", f"nothing is wrong with {target}", "no report from PD during the run"),
-        Claim(witness, f"{target} fails", f"detected after {float(after):.1f} s"),
+        Claim(counted_by, f"{target} fails", f"detected after {float(after):.1f} s"),
         f"ask {target} itself, at its own port",
-        f"it did not answer as before; {witness} saw that after {float(after):.1f} s",
-        proposal=f"do not rely on PD for this failure: alert on the findings of {witness}",
+        f"it did not answer as before; {counted_by} saw that after {float(after):.1f} s",
+        proposal=f"do not rely on PD for this failure: alert on the findings of {counted_by}",
     )
 
 

@@ -162,7 +162,7 @@ class Throughput(Pane):
         if (stores_ms := measure_stores_p99_ms(cluster)) is not None:
             steady_ms = self._steady(("p99",), stores_ms, cluster.t, LATENCY_NOISE)
             parts.append(line(("p99 at the stores ", "dim"), format_milliseconds(steady_ms)))
-        if cluster.workload.witness == "client" and last.p99_us is not None:
+        if cluster.workload.counted_by == "client" and last.p99_us is not None:
             parts.append(line(("p99 since start ", "dim"), format_milliseconds(last.p99_us / 1000)))
         return parts
 

@@ -112,7 +112,7 @@ def test_a_score_says_which_injected_faults_it_left_out() -> None:
     assert count_left_out(table) == {"too late": 1, "injected, and not in expected.toml": 1}
 
 
-# The points that a record loses, host-aware and without the engine's view, in which some faults have no witness
+# The points that a record loses, host-aware and without the engine's view, in which some faults have no source
 # (docs/evaluation.md). A better result fails too, so that this table stays at the measured figures.
 LOST_POINTS = {
     "bandwidth_store_leader": (0, 0.4),
@@ -136,7 +136,7 @@ LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session")
 @pytest.mark.thorough
 @parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """No fault that clients or witnesses felt is missed, none is made up, and none is left out without a reason."""
+    """No fault that clients or sources felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
     told = json.loads(capsys.readouterr().out)
     assert [told[mode]["false"] for mode in told] == [0, 0], told

@@ -74,8 +74,8 @@ async def describe_status(context: ChatContext, _: ChatRequest) -> str:
     ]
     load = view.cluster.workload
     if load.intervals:
-        witness, unit = (load.witness, "requests/s") if load.by_stores else ("clients", "operations/s")
-        lines.append(f"{witness}: {load.intervals[-1].ops:.0f} {unit}")
+        counted_by, unit = (load.counted_by, "requests/s") if load.by_stores else ("clients", "operations/s")
+        lines.append(f"{counted_by}: {load.intervals[-1].ops:.0f} {unit}")
     lines += [f"injected: {i.kind} on {i.component}" for i in view.active]
     lines += [_format_incident(view, i) for i in list_open(view.incidents)[:MAX_ENTRIES]]
     return "\n".join(lines)
