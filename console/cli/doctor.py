@@ -11,7 +11,7 @@ import click
 
 from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 from console.faults.platform import DoctorCheck, find_platform
-from console.faults.scratch.record import find_standing_record
+from console.faults.scratch.record import find_running_record
 from console.model.data_folder import can_others_write
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
@@ -49,7 +49,7 @@ def doctor(
     """Check what the console needs. Exit 0: all is there, 1: something is missing."""
     address = build_platform_address(kube=kube, namespace=namespace, cluster=cluster) or docker_host
     address = build_platform_address(local=local, tiup=tiup, docker_host=address) or address
-    if not address and (scratch := find_standing_record()) is not None:
+    if not address and (scratch := find_running_record()) is not None:
         address = scratch.address
     platform = run_async(_check_platform(address or ""))
     lines = [*_check_machine(), *platform, *run_async(_check_storage()), _check_model()]

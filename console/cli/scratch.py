@@ -14,7 +14,7 @@ from console.boundary import caps
 from console.boundary.text_file import read_file
 from console.boundary.toml_text import decode_toml
 from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
-from console.faults.scratch.record import ScratchRecord, check_records, find_standing_record, read_record
+from console.faults.scratch.record import ScratchRecord, check_records, find_running_record, read_record
 from console.model.data_folder import keep_owner
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
@@ -127,10 +127,10 @@ def describe_lab(record: ScratchRecord) -> str:
     return clean_line(f"{record.name} ({stores} of {record.programs['tikv']}, PD at {record.pd_urls['pd0']})", 400)
 
 
-async def start_standing_lab(request: ScratchRequest, timeout_s: float) -> int:
+async def start_kept_lab(request: ScratchRequest, timeout_s: float) -> int:
     """Carry out `up --scratch`. Raises CommandError."""
-    if (standing := find_standing_record()) is not None:
-        message = f"the scratch lab {standing.name} is there already; `chaos-console down` removes it with its data"
+    if (existing := find_running_record()) is not None:
+        message = f"the scratch lab {existing.name} is there already; `chaos-console down` removes it with its data"
         raise CommandError(message, ExitCode.REFUSED)
     with report_failure("no scratch lab was started"):
         await scratch_labs.remove_abandoned_labs()
@@ -150,7 +150,7 @@ async def remove_scratch_labs(name: str | None) -> bool:
     """
     with report_failure("the scratch lab was not removed"), keep_owner(get_state_dir()):
         names = await scratch_labs.remove_abandoned_labs()
-        if (record := read_record(name) if name else find_standing_record()) is not None:
+        if (record := read_record(name) if name else find_running_record()) is not None:
             for line in await scratch_labs.remove_lab(record.name):
                 click.echo(f"  {clean_line(line, 600)}")
             names.append(record.name)

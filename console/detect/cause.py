@@ -9,7 +9,7 @@ from console.model.component import Role
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import Symptom
 
-from .symptoms import MOMENT_S, SYMPTOMS, Kind, Signal, Standing, SymptomRow
+from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal, SymptomRow
 
 MIN_CONFIRMED_S = 0.7  # each of two vantage points has to see its symptom for so long
 SHORT_S = 8.0  # an outage of at most this length may be one turn of a loop
@@ -36,9 +36,9 @@ class Episode:
         return SYMPTOMS[self.finding.symptom]
 
     @property
-    def standing(self) -> Standing:
-        """The standing of its symptom, or that of a hint if the finding is weak."""
-        return self.row.standing if self.finding.alone else Standing.HINT
+    def strength(self) -> EvidenceStrength:
+        """The strength of its symptom, or that of a hint if the finding is weak."""
+        return self.row.strength if self.finding.alone else EvidenceStrength.HINT
 
     @property
     def end(self) -> float:
@@ -81,7 +81,7 @@ class Cause:
     @property
     def is_stated(self) -> bool:
         """Whether it is a fact."""
-        return self.founder.standing is Standing.FACT
+        return self.founder.strength is EvidenceStrength.FACT
 
     @property
     def own(self) -> list[Episode]:
@@ -132,7 +132,7 @@ class Cause:
 
     def find_end(self) -> float:
         """Return when the cause itself ended; infinite while it lasts."""
-        return max(e.end for e in self.own if e.standing is Standing.FACT) if self.is_stated else self.until
+        return max(e.end for e in self.own if e.strength is EvidenceStrength.FACT) if self.is_stated else self.until
 
     def is_between_turns(self, t: float) -> bool:
         """Return whether it has come and gone, and may come again in a moment."""

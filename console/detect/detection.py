@@ -120,7 +120,7 @@ class Detection:
         return self._incidents
 
     @property
-    def standing(self) -> tuple[Finding, ...]:
+    def active_findings(self) -> tuple[Finding, ...]:
         """The findings that are active."""
         return tuple(self._ledger.active.values())
 

@@ -21,7 +21,7 @@ from console.tikv.names import guess_role
 from .cause import SHORT_S, Cause, Episode, Identity
 from .fusion_rules import Ruling, judge_episode
 from .ledger import FindingKey
-from .symptoms import MOMENT_S, ORDERLY_ENDS, Standing
+from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
 REVIEW_S = 90.0  # longer than any rule looks back
 MAX_PAUSE_S = 0.25  # between two placements without a new finding
@@ -202,7 +202,7 @@ class Fusion:
 class _EpisodeRank(NamedTuple):
     """The order in which episodes are placed. The first episode of a cause becomes its founder."""
 
-    standing: Standing
+    strength: EvidenceStrength
     is_component_blip: bool  # a component's slowness that was over too soon to count comes even after the clients
     has_no_component: bool  # the clients feel every cause, so they come after the components
     is_of_workload: bool
@@ -236,11 +236,11 @@ def _find_review_start(episode: Episode) -> float:
 def _rank_episode(episode: Episode) -> _EpisodeRank:
     finding = episode.finding
     timing = episode.row.timing
-    is_blip = episode.standing is Standing.SPREAD and episode.end - finding.seen < timing.needs_s
+    is_blip = episode.strength is EvidenceStrength.SPREAD and episode.end - finding.seen < timing.needs_s
     # An onset that is dated by a period has to be earlier by more than that period.
     onset = finding.onset if timing.is_exact else finding.onset + SHORT_S
     return _EpisodeRank(
-        standing=episode.standing,
+        strength=episode.strength,
         is_component_blip=is_blip and finding.component is not None,
         has_no_component=finding.component is None,
         is_of_workload=finding.vantage is Vantage.WORKLOAD,
@@ -255,7 +255,7 @@ def _can_found(episode: Episode) -> bool:
     Slowness may outlast a cause for reasons of its own, such as leaders that have not spread again. A stall has no
     such reason.
     """
-    is_slowness = episode.standing is Standing.SPREAD and episode.finding.symptom not in STALL_SYMPTOMS
+    is_slowness = episode.strength is EvidenceStrength.SPREAD and episode.finding.symptom not in STALL_SYMPTOMS
     return episode.finding.alone and not (episode.is_rest and is_slowness)
 
 

@@ -8,7 +8,7 @@ from enum import IntEnum, auto
 from console.model.vocabulary import FaultWord, Symptom
 
 from .cause import LOOP_GAP_S, SHORT_S, STARTING_SYMPTOMS, Cause, Episode
-from .symptoms import MOMENT_S, ORDERLY_ENDS, Kind, Signal, Standing, is_own_exit
+from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength, Kind, Signal, is_own_exit
 
 # An after-effect ends within this time, and sooner if it is new; one that lasts longer has another cause.
 AFTERMATH_S = 25.0
@@ -32,7 +32,7 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None
     """Components of one role that fail in the same moment and in the same way have one cause."""
     finding = episode.finding
     first = cause.founder.finding
-    is_outage = episode.standing <= Standing.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
+    is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
     is_alike = finding.symptom is first.symptom and episode.role is cause.founder.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
     is_lasting = cause.until > finding.onset
@@ -68,7 +68,7 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
 
 def split_stronger(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Every other fact opens an incident of its own, as does a symptom that says more than the cause's founder."""
-    is_stronger = episode.standing is Standing.FACT or episode.standing < cause.founder.standing
+    is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.founder.strength
     return Ruling.SPLIT if is_stronger else None
 
 
@@ -79,11 +79,17 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     if name in cause.components:
         is_reached = True
     elif name is None or not cause.components:  # clients feel every cause, and a load concerns every store
-        is_reached = name is None or episode.standing >= Standing.SPREAD or cause.founder.standing is Standing.LOAD
-    elif row.standing is Standing.SPREAD:
+        is_reached = (
+            name is None
+            or episode.strength >= EvidenceStrength.SPREAD
+            or cause.founder.strength is EvidenceStrength.LOAD
+        )
+    elif row.strength is EvidenceStrength.SPREAD:
         is_reached = episode.role is cause.founder.role
     else:
-        is_reached = row.standing >= Standing.ECHO and any(e.finding.component == name for e in _list_strong(cause))
+        is_reached = row.strength >= EvidenceStrength.ECHO and any(
+            e.finding.component == name for e in _list_strong(cause)
+        )
     return None if is_reached and (row.shows | row.follows) & cause.kinds else Ruling.SPLIT
 
 
@@ -166,8 +172,8 @@ def _list_strong(cause: Cause) -> list[Episode]:
 
 def _is_sign_of(episode: Episode, cause: Cause) -> bool:
     """Return whether an episode shows an inferred cause itself, as well as the founder does."""
-    if cause.is_stated or episode.is_rest or episode.standing is Standing.HINT:
+    if cause.is_stated or episode.is_rest or episode.strength is EvidenceStrength.HINT:
         return False
     first = cause.founder
-    is_peer = episode.standing is first.standing or first.standing >= Standing.ECHO
+    is_peer = episode.strength is first.strength or first.strength >= EvidenceStrength.ECHO
     return is_peer and episode.finding.component in (cause.components or (None,))

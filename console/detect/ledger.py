@@ -13,7 +13,7 @@ from console.model.vocabulary import FaultWord, Symptom
 
 from .baseline import Baseline
 from .noise import Doubt, Noise
-from .symptoms import MOMENT_S, SYMPTOMS, Signal, Standing, describe_finding
+from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal, describe_finding
 
 FindingKey = tuple[Vantage, Symptom, str | None]
 WITHDRAWN = -math.inf  # the end of a finding that turned out to be wrong
@@ -104,10 +104,10 @@ class Ledger:
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
-        doubt = None if row.standing is Standing.FACT else self.noise.find_doubt(signal, component)
+        doubt = None if row.strength is EvidenceStrength.FACT else self.noise.find_doubt(signal, component)
         if doubt not in (None, Doubt.BUSY_HOST):
             return
-        alone = alone and row.standing is not Standing.HINT and (doubt is None or is_extreme)
+        alone = alone and row.strength is not EvidenceStrength.HINT and (doubt is None or is_extreme)
         key = signal.vantage, symptom, component
         known = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
         has_grown_strong = alone and not known.alone
@@ -119,7 +119,7 @@ class Ledger:
             finding = replace(known, alone=alone or known.alone, value=value, usual=usual, other=other, fault=fault)
             self.active[key] = self._note_change(finding)
             self._updated_at[key] = self._t
-            if value is not None and row.standing is not Standing.FACT and value > (usual or 0.0):
+            if value is not None and row.strength is not EvidenceStrength.FACT and value > (usual or 0.0):
                 self._highest[key] = max(value, self._highest.get(key, value))
 
     def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:

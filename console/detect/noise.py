@@ -14,7 +14,7 @@ from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 
-from .symptoms import MOMENT_S, SYMPTOMS, Kind, Signal, Standing
+from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal
 
 RECENT_MISS_S = 4.0
 MIN_PROBED = 3
@@ -52,7 +52,9 @@ class Noise:
         self._cluster = cluster
         strong = [f for f in active if f.alone]
         rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
-        is_out = any(row.standing <= Standing.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows)
+        is_out = any(
+            row.strength <= EvidenceStrength.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows
+        )
         is_stalled = any(f.symptom in STALL_SYMPTOMS for f in strong)
         self._stalled_at: float = before._stalled_at if before else -RETRYING_S
         self._out_at: float = before._out_at if before else -CATCH_UP_S

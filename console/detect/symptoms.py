@@ -13,7 +13,7 @@ from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 
 
-class Standing(IntEnum):
+class EvidenceStrength(IntEnum):
     """The strength of a symptom as evidence of its cause. Fusion places findings in this order."""
 
     FACT = auto()  # a platform or PD states the cause
@@ -120,7 +120,7 @@ class SymptomRow:
     `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.
     """
 
-    standing: Standing
+    strength: EvidenceStrength
     signal: Signal
     timing: Timing
     shows: Kind  # the kind of cause that it points to
@@ -129,20 +129,22 @@ class SymptomRow:
 
 
 def _fact(signal: Signal, shows: Kind, words: str) -> SymptomRow:
-    return SymptomRow(Standing.FACT, signal, _AS_STATED, shows, _NO_KIND, words)
+    return SymptomRow(EvidenceStrength.FACT, signal, _AS_STATED, shows, _NO_KIND, words)
 
 
 def _hint(signal: Signal, follows: Kind, words: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
-    return SymptomRow(Standing.HINT, signal, timing, _NO_KIND, follows, words)
+    return SymptomRow(EvidenceStrength.HINT, signal, timing, _NO_KIND, follows, words)
 
 
-def _complaint(words: str, standing: Standing = Standing.ECHO) -> SymptomRow:
+def _complaint(words: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
     return SymptomRow(
-        standing, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
+        strength, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
     )
 
 
-_sign, _echo, _spread = (partial(SymptomRow, s) for s in (Standing.SIGN, Standing.ECHO, Standing.SPREAD))
+_sign, _echo, _spread = (
+    partial(SymptomRow, s) for s in (EvidenceStrength.SIGN, EvidenceStrength.ECHO, EvidenceStrength.SPREAD)
+)
 # fmt: off
 SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CRASHED: _fact(Signal.STATE, Kind.OUTAGE, '{it} crashed with "{other}"'),
@@ -169,7 +171,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.VIOLATION: _fact(Signal.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(
-        Standing.LOAD, Signal.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
+        EvidenceStrength.LOAD, Signal.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
         "the stores [get|got] {value} times the load that our client explains"),
 
     Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
@@ -223,7 +225,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CLIENT_TIMED_OUT: _complaint("[times|timed] out connecting to {it}"),
     Symptom.CLIENT_KEEPALIVE: _complaint("[gets|got] no keepalive answer from {it}"),
 
-    Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", Standing.SPREAD),
+    Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", EvidenceStrength.SPREAD),
     Symptom.SLOW: _spread(
         Signal.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
         "{it} often [responds|responded] in {value} ms (normally {usual} ms)"),
@@ -278,9 +280,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.ONE_BUSY: _hint(Signal.REQUESTS, Kind.LOAD, "nearly all additional load [goes|went] to {other}"),
     Symptom.CARRIES_ALL: _hint(Signal.CLIENT, _HARM_KINDS, "{other} served nearly all clients before"),
     # A client notices a connection that broke long ago only when leaders move there, so this is no sign of a cause.
-    Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", Standing.HINT),
-    Symptom.CLIENT_BUSY: _complaint("[is|was] told to wait by {it}", Standing.HINT),
-    Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", Standing.HINT),
+    Symptom.CLIENT_NO_CONNECTION: _complaint("[has|had] no usable connection to {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_BUSY: _complaint("[is|was] told to wait by {it}", EvidenceStrength.HINT),
+    Symptom.CLIENT_PD_ERROR: _complaint("[gets|got] errors from {it}", EvidenceStrength.HINT),
 }
 # fmt: on
 ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART, FaultWord.PLANNED)

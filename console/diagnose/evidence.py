@@ -10,7 +10,7 @@ from console.cluster.workload import compare_throughput
 from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Signal, Standing
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.model.client_stats import MIN_USUAL_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
@@ -79,7 +79,9 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
         return incident.components
     client = next((c.service for c in cluster.instances.values() if c.role is Role.LOAD), "ycsb")
     carriers = [f.other for f in incident.findings if f.symptom is Symptom.CARRIES_ALL]
-    slow = [f.component for f in incident.findings if f.component and SYMPTOMS[f.symptom].standing < Standing.HINT]
+    slow = [
+        f.component for f in incident.findings if f.component and SYMPTOMS[f.symptom].strength < EvidenceStrength.HINT
+    ]
     return tuple(dict.fromkeys((*carriers, *slow, UNKNOWN_COMPONENT, client)))
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from console.detect.symptoms import MOMENT_S, SYMPTOMS, Standing, describe_finding
+from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
@@ -167,7 +167,7 @@ def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool
     """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
     feels, and slowness on a busy host that no fault explains well."""
     strong = {f.symptom for f in incident.findings if f.alone}
-    is_vague = all(SYMPTOMS[s].standing is Standing.SPREAD and s not in STALL_SYMPTOMS for s in strong) and (
+    is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and s not in STALL_SYMPTOMS for s in strong) and (
         best.fault == FaultWord.UNKNOWN or best.confidence < MIN_CERTAIN_CONFIDENCE
     )
     is_unfelt = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
@@ -221,7 +221,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
         ]
         if is_recurring:  # the stated turns tell the whole loop
             findings = [f for f in findings if f.fault] or findings
-        findings.sort(key=lambda f: (SYMPTOMS[f.symptom].standing, -signature.weights.get(f.symptom, 0.0)))
+        findings.sort(key=lambda f: (SYMPTOMS[f.symptom].strength, -signature.weights.get(f.symptom, 0.0)))
         strongest: dict[object, Finding] = {}
         for finding in findings:
             strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal, finding)

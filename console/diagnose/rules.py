@@ -9,7 +9,7 @@ import math
 from dataclasses import dataclass, replace
 
 from console.detect.detectors.instances import RESTART_S
-from console.detect.symptoms import SYMPTOMS, Standing
+from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
 from console.model.component_health import list_components
@@ -171,7 +171,7 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
     elif any(f.symptom is Symptom.CRASHED for f in facts):
         fault = FaultWord.CRASH
     effects = [finding for finding in findings if finding.alone and not finding.fault]
-    effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].standing)
+    effects.sort(key=lambda finding: SYMPTOMS[finding.symptom].strength)
     lines = tuple(format_evidence(f, incident.began, platform=evidence.platform) for f in (*reversed(facts), *effects))
     return ScoredSignature(load_signatures()[fault], evidence, 0.0, lines[:MAX_LINES])
 
@@ -184,7 +184,7 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     seen = (
         line
         for clue, line in where.clues.items()
-        if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].standing < Standing.HINT
+        if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT
     )
     unknown = ScoredSignature(signatures[FaultWord.UNKNOWN], where, UNKNOWN_SCORE, tuple(seen)[:MAX_LINES])
     return sorted(_raise_lookalike([*scored, unknown]), key=lambda s: -s.score)

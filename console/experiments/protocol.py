@@ -29,7 +29,7 @@ MAX_WARM_UP_S = 40.0  # a client may print only every 10 s, and a rate needs two
 MAX_SETTLING_S = 120.0  # that a baseline waits for a steady rate, beyond its own length
 CALM_SAMPLES = 3  # consecutive steady samples that count as recovered
 MONITORING_METRIC = "stale"  # the only metric that measures the console and not the cluster
-STANDING_CONDITIONS = (f"{MONITORING_METRIC} > 20 s",)
+DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20 s",)
 
 
 StepListener = Callable[[str, str], None]
@@ -291,7 +291,7 @@ class Execution:
         state = self.state
         experiment = self.state.experiment
         before = self._context.cluster()  # throughput limits are shares of this, also after the revert
-        self._watches["fault"] = abort_conditions.start_watch(experiment.abort_if, before, STANDING_CONDITIONS)
+        self._watches["fault"] = abort_conditions.start_watch(experiment.abort_if, before, DEFAULT_ABORT_CONDITIONS)
         if experiment.abort_after:
             self._watches["recovery"] = abort_conditions.start_watch(experiment.abort_after, before)
         state.phase = "fault"

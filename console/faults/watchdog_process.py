@@ -14,14 +14,14 @@ from console.model.data_folder import refuse_link
 from console.model.own_process import build_own_command, build_own_environment
 
 LOG_NAME = "watchdog.log"
-_standing_by: list[subprocess.Popen[bytes]] = []
+_spare_watchdogs: list[subprocess.Popen[bytes]] = []
 
 
 def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> subprocess.Popen[bytes]:
     """Start a watchdog for this lab, or give the lab to the one that stands by. Raises OSError."""
     arguments = ["--database", str(database), "--docker-host", address, "--project", project, "--lab", lab]
     with open(open_log(database), "ab") as log:
-        if _standing_by and (process := _standing_by.pop()).stdin is not None:
+        if _spare_watchdogs and (process := _spare_watchdogs.pop()).stdin is not None:
             with suppress(BrokenPipeError):  # it has failed; the next one writes the reason into the log
                 with process.stdin:
                     process.stdin.write(json.dumps(arguments).encode())
@@ -37,12 +37,12 @@ def keep_watchdog_ready(database: Path) -> Iterator[None]:
     loads while the command itself does.
     """
     process = _start_process(["--database", str(database)], subprocess.PIPE, subprocess.DEVNULL)
-    _standing_by.append(process)
+    _spare_watchdogs.append(process)
     try:
         yield
     finally:
-        if process in _standing_by:
-            _standing_by.remove(process)
+        if process in _spare_watchdogs:
+            _spare_watchdogs.remove(process)
             with process:
                 process.kill()
 

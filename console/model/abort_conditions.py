@@ -112,7 +112,7 @@ class AbortWatch:
         return replace(self, since=since, moves=moves), tripped
 
 
-def start_watch(conditions: Iterable[str], cluster: Cluster, standing_conditions: Iterable[str] = ()) -> AbortWatch:
+def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions: Iterable[str] = ()) -> AbortWatch:
     """Return a watch that begins now, on the requested conditions and on those that hold for every injection.
 
     Raises AbortError for a text that is no condition, and for a share of the throughput where there was none before.
@@ -122,7 +122,7 @@ def start_watch(conditions: Iterable[str], cluster: Cluster, standing_conditions
     for condition in requested:
         if condition.metric == "throughput" and condition.unit == "%" and not ops:
             raise AbortError(f"abort condition {condition}: there is no throughput to take a share of")
-    return AbortWatch(tuple(dict.fromkeys([*requested, *(parse_condition(t) for t in standing_conditions)])), ops)
+    return AbortWatch(tuple(dict.fromkeys([*requested, *(parse_condition(t) for t in default_conditions)])), ops)
 
 
 def measure_condition(condition: AbortCondition, cluster: Cluster, ops: float | None) -> float | None:

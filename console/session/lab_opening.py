@@ -11,7 +11,7 @@ from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.faults.lab_control import Policy
 from console.faults.platform import Platform, WantedLab, find_platform
-from console.faults.scratch.record import find_standing_record
+from console.faults.scratch.record import find_running_record
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
@@ -48,7 +48,7 @@ async def find_wanted_lab(options: Options) -> Lab:
     """
     address = options.wanted_address
     project = options.project or ""
-    if not address and not project and (scratch := find_standing_record()) is not None:
+    if not address and not project and (scratch := find_running_record()) is not None:
         address = scratch.address
         project = scratch.name
     wanted = WantedLab(address, project, options.cluster, options.sim is False, options.settings)

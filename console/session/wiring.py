@@ -57,7 +57,7 @@ def build_session(components: SessionResources) -> Session:
         return {n: s.pd.status_address for n, s in pipeline.cluster.stores.items() if s.pd is not None}
 
     def list_suspects() -> set[str]:
-        return {f.component for f in pipeline.detection.standing if f.component}
+        return {f.component for f in pipeline.detection.active_findings if f.component}
 
     sources = Sources(
         components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects

@@ -44,7 +44,7 @@ def specs(monkeypatch: pytest.MonkeyPatch) -> list[ScratchSpec]:
         started.append(request.spec)
         return 0
 
-    monkeypatch.setattr(commands, "start_standing_lab", start)
+    monkeypatch.setattr(commands, "start_kept_lab", start)
     return started
 
 

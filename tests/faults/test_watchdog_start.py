@@ -54,7 +54,7 @@ async def test_one_that_fails_is_an_error_at_once(tmp_path: Path, monkeypatch: p
 async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     with watchdog_process.keep_watchdog_ready(db.path):
-        (process,) = watchdog_process._standing_by
+        (process,) = watchdog_process._spare_watchdogs
         await _ensure_running(db)
     await db.close()
     assert find_watchdog(db.path) == process.pid
@@ -65,14 +65,14 @@ async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
 
 def test_one_that_gets_no_lab_is_ended(tmp_path: Path) -> None:
     with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
-        (process,) = watchdog_process._standing_by
+        (process,) = watchdog_process._spare_watchdogs
     assert process.returncode is not None
 
 
 @pytest.mark.thorough
 def test_one_whose_command_dies_ends_by_itself(tmp_path: Path) -> None:
     with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
-        (process,) = watchdog_process._standing_by
+        (process,) = watchdog_process._spare_watchdogs
         process.stdin.close()
         assert process.wait() == 2
     assert not (tmp_path / "console.db").exists()

@@ -32,8 +32,8 @@ async def test_a_clock_is_wrong_and_right_again(
     assert read_offset(server, target) == offset
     result = await session.operations.revert(injection)
     assert result.outcome is Outcome.COMPLETE, result
-    is_standing = target == "tikv1" and offset > 0  # the date of a store never goes back
-    said = "went back again: its date stands still" if is_standing else "is right again"
+    is_stuck = target == "tikv1" and offset > 0  # the date of a store never goes back
+    said = "went back again: its date stands still" if is_stuck else "is right again"
     assert f"the clock of {target} {said}" in result.verified
     assert read_offset(server, target) == 0
 

@@ -25,7 +25,7 @@ from console.faults.scratch.kinds import RUINING_KINDS
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import (
     ScratchRecord,
-    find_standing_record,
+    find_running_record,
     list_records,
     make_lab_folder,
     read_record,
@@ -97,7 +97,7 @@ def write_file(record: ScratchRecord, name: str) -> Path:
 def test_a_lab_comes_up_is_found_and_goes(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3"]
     assert run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings]) == 0
-    record = find_standing_record()
+    record = find_running_record()
     regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
     assert {region["leader"]["store_id"] for region in regions} == {1, 2, 3, 4}
     assert [("50s" in (record.folder / f"tikv{n}.toml").read_text()) for n in range(2)] == [False, True]
@@ -162,7 +162,7 @@ async def test_nightly_builds_may_differ_and_come_after_releases(
 
 def start_small_lab(programs: Path) -> ScratchRecord:
     assert run(["up", "--scratch", "--programs", str(programs), "--stores", "1"]) == 0
-    return find_standing_record()
+    return find_running_record()
 
 
 @pytest.mark.thorough
@@ -242,7 +242,7 @@ def test_a_temporary_lab_goes_with_a_console_that_is_killed(programs: Path) -> N
     with subprocess.Popen([sys.executable, "-c", OWNER, programs], stdout=subprocess.PIPE) as owner:
         assert owner.stdout.readline() == b"ready\n"
         assert asyncio.run(scratch_labs.remove_abandoned_labs()) == []
-        assert find_standing_record() is None
+        assert find_running_record() is None
         os.kill(owner.pid, signal.SIGKILL)
     wait_until(lambda: not list_records())
     assert not list_lab_processes()

@@ -77,12 +77,12 @@ class SettlingJudge(Judge):
             else:
                 first = first or now
                 troubles = self._list_troubles(now)
-                is_standing = self._follows_resolved and now.resolved <= first.resolved
+                is_stuck = self._follows_resolved and now.resolved <= first.resolved
                 # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
-                if is_standing and not (is_late and self._order.through_sql):
+                if is_stuck and not (is_late and self._order.through_sql):
                     troubles.append("the resolved timestamp stands still")
                 if not troubles:
-                    return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_standing=is_standing))
+                    return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_stuck=is_stuck))
                 if is_late:
                     return OracleResult(self.oracle, len(troubles), f"after {waited_s:.0f} s, {'; '.join(troubles)}")
             await asyncio.sleep(POLL_S / self._order.speed)
@@ -101,9 +101,9 @@ class SettlingJudge(Judge):
             troubles.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
         return troubles
 
-    def _describe_success(self, waited_s: float, *, is_standing: bool) -> str:
+    def _describe_success(self, waited_s: float, *, is_stuck: bool) -> str:
         resolved = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
-        if is_standing:
+        if is_stuck:
             resolved = "was not measured: it stands still, as it does behind the lock of a transaction"
         return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved}"
 

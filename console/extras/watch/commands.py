@@ -122,7 +122,7 @@ def watch(port: int | None, host: str, **given: Any) -> int:
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:
     from console.extras.watch.alerts.delivery import DeliveryError, check_address
-    from console.extras.watch.standing_watch import Watch
+    from console.extras.watch.running_watch import Watch
 
     from .alerts.alert import RouteError, resolve_address
 

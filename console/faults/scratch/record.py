@@ -141,7 +141,7 @@ def list_records() -> list[ScratchRecord]:
     return [record for folder in folders if (record := read_record(folder.name))]
 
 
-def find_standing_record() -> ScratchRecord | None:
+def find_running_record() -> ScratchRecord | None:
     """Return the lab of `up --scratch`, which stays until `down`; None if there is none."""
     return next((record for record in list_records() if not record.is_temporary), None)
 

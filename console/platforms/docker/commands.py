@@ -16,7 +16,7 @@ import click
 
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session
-from console.cli.scratch import build_request, place_options, read_config_file, remove_scratch_labs, start_standing_lab
+from console.cli.scratch import build_request, place_options, read_config_file, remove_scratch_labs, start_kept_lab
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.cluster_level import LOADING_WORDS, describe_wait
@@ -68,7 +68,7 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **
     if scratch and (profile or project != DEFAULT_PROJECT):
         raise CommandError("a scratch lab has no --profile, and chooses its own --project", ExitCode.USAGE)
     if scratch:
-        return run_async(start_standing_lab(_describe_scratch(**of_scratch), timeout))
+        return run_async(start_kept_lab(_describe_scratch(**of_scratch), timeout))
     if of_scratch["programs"] is not None or of_scratch["stores"] is not None or any(of_scratch.values()):
         options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
         raise CommandError(f"{options} need --scratch", ExitCode.USAGE)

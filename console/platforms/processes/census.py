@@ -154,12 +154,14 @@ class Census:
         # A process at the address of a tombstone may be a new store that has not reached PD yet.
         lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
         leaving = {instance.id for instance in lingering.values()}
-        standing = await membership.ask_standing(self._pd, members, [*doubted.values(), *lingering.values()], leaving)
+        listed_by_pd = await membership.read_membership(
+            self._pd, members, [*doubted.values(), *lingering.values()], leaving
+        )
         async with self.lock:
             for process, instance in lingering.items():
-                if instance.id in standing.listed:
+                if instance.id in listed_by_pd.listed:
                     self._departed.pop(process, None)
-            if departed := {process: i for process, i in doubted.items() if i.id in standing.departed}:
+            if departed := {process: i for process, i in doubted.items() if i.id in listed_by_pd.departed}:
                 self._departed |= departed
                 self.servers = {key: s for key, s in self.servers.items() if s.process not in departed}
                 await self.store()

@@ -128,10 +128,12 @@ class Inventory:
         self._departures_asked_at = time.monotonic()
         members = [server for server in self.list_present() if server.role is Role.PD and server.id not in doubted]
         # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
-        standing = await membership.ask_standing(
+        listed_by_pd = await membership.read_membership(
             pd, members, [self.get_instance(server_id) for server_id in doubted], scaled_in | self._departed
         )
-        self._departed = ((self._departed - standing.listed) | standing.departed) & self.deployment.servers.keys()
+        self._departed = (
+            (self._departed - listed_by_pd.listed) | listed_by_pd.departed
+        ) & self.deployment.servers.keys()
 
     async def _find_status_address(self, server_id: str) -> None:
         """Find out at which of its addresses this machine reaches a server, such as `host` or `manage_host`."""

@@ -34,7 +34,7 @@ class ClusterIdAnswer(NamedTuple):
     may_pass: bool = False  # the cause may be gone in some seconds
 
 
-class Standing(NamedTuple):
+class Membership(NamedTuple):
     """PD's word on some servers, by their ids. One that is in neither set is as it was."""
 
     listed: frozenset[str] = frozenset()  # they belong to the cluster
@@ -144,9 +144,9 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set
         return set()
 
 
-async def ask_standing(
+async def read_membership(
     pd: PdClient, members: Sequence[ServerSpec], doubted: Sequence[ServerSpec], leaving: Collection[str] = ()
-) -> Standing:
+) -> Membership:
     """Ask PD whether some servers are still its own.
 
     Args:
@@ -155,36 +155,38 @@ async def ask_standing(
         leaving: The ids of stores that are known to be on their way out, so that PD need not have their tombstone.
     """
     of_stores, of_members = await asyncio.gather(
-        _ask_stores_standing(pd, members, [s for s in doubted if s.role in (Role.STORE, Role.TIFLASH)], leaving),
-        _ask_members_standing(pd, members, [s for s in doubted if s.role is Role.PD]),
+        _read_store_membership(pd, members, [s for s in doubted if s.role in (Role.STORE, Role.TIFLASH)], leaving),
+        _read_member_membership(pd, members, [s for s in doubted if s.role is Role.PD]),
     )
-    return Standing(of_stores.listed | of_members.listed, of_stores.departed | of_members.departed)
+    return Membership(of_stores.listed | of_members.listed, of_stores.departed | of_members.departed)
 
 
-async def _ask_stores_standing(
+async def _read_store_membership(
     pd: PdClient, members: Sequence[ServerSpec], stores: Sequence[ServerSpec], leaving: Collection[str]
-) -> Standing:
+) -> Membership:
     if not stores:
-        return Standing()
+        return Membership()
     buried = await _list_tombstone_addresses(pd, members)
     suspects = [store for store in stores if store.id in leaving or store.is_added or _is_among(store, buried)]
     present = await list_store_addresses(pd, members) if suspects else set()
     # A new store may have the address of a tombstone, so only the list of the present ones decides.
-    return _divide_by_list(suspects, present) if present else Standing()
+    return _divide_by_list(suspects, present) if present else Membership()
 
 
-async def _ask_members_standing(pd: PdClient, running: Sequence[ServerSpec], doubted: Sequence[ServerSpec]) -> Standing:
+async def _read_member_membership(
+    pd: PdClient, running: Sequence[ServerSpec], doubted: Sequence[ServerSpec]
+) -> Membership:
     if not doubted or not running:
-        return Standing()
+        return Membership()
     present = set(await map_member_addresses(pd, running))
     # A member that is missing has left only if PD's addresses are those that the console knows.
     is_comparable = all(_is_among(member, present) for member in running)
-    return _divide_by_list(doubted, present) if is_comparable else Standing()
+    return _divide_by_list(doubted, present) if is_comparable else Membership()
 
 
-def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Standing:
+def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Membership:
     listed = frozenset(server.id for server in servers if _is_among(server, addresses))
-    return Standing(listed, frozenset(server.id for server in servers) - listed)
+    return Membership(listed, frozenset(server.id for server in servers) - listed)
 
 
 def _is_among(server: ServerSpec, addresses: set[str]) -> bool:

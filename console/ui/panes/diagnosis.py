@@ -87,7 +87,7 @@ def list_unseen_faults(view: View) -> list[str]:
     ]
 
 
-def find_standing_diagnosis(view: View) -> Diagnosis | None:
+def find_open_diagnosis(view: View) -> Diagnosis | None:
     """Return the diagnosis to act on. After a revert it is in the past tense, even while the signs linger."""
     run = find_shown_run(view)
     if run is None:
@@ -199,7 +199,7 @@ class DiagnosisView(Pane):
         """Copy the recommended commands; the console itself never runs them."""
         from console.ui.screen_copies import copy_text
 
-        diagnosis = find_standing_diagnosis(self.view)
+        diagnosis = find_open_diagnosis(self.view)
         commands = diagnosis.commands if diagnosis is not None and not diagnosis.is_over else ()
         if commands:
             message = copy_text(self.app, "\n".join(commands), cast("ConsoleApp", self.app).copied_file)
@@ -231,7 +231,7 @@ class DiagnosisView(Pane):
         unseen = [row for text in list_unseen_faults(self.view) for row in _wrap_paragraph(text, columns, "strong")]
         if run is None:
             return [Row(r) for r in unseen or self._build_no_diagnosis(columns)]
-        diagnosis = find_standing_diagnosis(self.view)
+        diagnosis = find_open_diagnosis(self.view)
         is_model = run.author != RULES_AUTHOR
         is_of_rules = not is_model or run.diagnosis is None or diagnosis is not run.diagnosis
         rows = [*self._build_status_lines(run, columns), EMPTY_LINE] if is_model else []
@@ -330,7 +330,7 @@ class DiagnosisView(Pane):
 
     def build_status(self) -> Line:
         run = find_shown_run(self.view)
-        diagnosis = find_standing_diagnosis(self.view)
+        diagnosis = find_open_diagnosis(self.view)
         if run is None:
             return EMPTY_LINE
         if diagnosis is not None and diagnosis.is_over and not self.streaming:
@@ -347,7 +347,7 @@ class DiagnosisView(Pane):
 
     def build_summary(self) -> list[Line]:
         run = find_shown_run(self.view)
-        diagnosis = find_standing_diagnosis(self.view)
+        diagnosis = find_open_diagnosis(self.view)
         if build_cluster_status(self.view).is_unknown:
             return [line(("the state is unknown", "dim"))]
         if run is None:

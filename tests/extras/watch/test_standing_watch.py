@@ -11,7 +11,7 @@ import pytest
 
 from console.cli.common import wait_until_observed
 from console.extras.watch.alerts.other_causes import AuditAlerts
-from console.extras.watch.standing_watch import Watch
+from console.extras.watch.running_watch import Watch
 from console.model.fault import InjectionRequest
 from console.session.factory import open_session
 from console.session.options import Options
