@@ -220,10 +220,10 @@ class Steps:
         cluster = self._cluster
         self._restart("PD's follower", cluster.members[self._find_follower()])
         self._restart("PD's leader", cluster.members[cluster.find_leader()])
-        heir = self._find_follower()
+        successor = self._find_follower()
         with self._measure("change PD's leader"):
-            cluster.ask_pd(f"/leader/transfer/{heir}", "POST")
-            wait_until(lambda: cluster.find_leader() == heir, f"the leadership of {heir}")
+            cluster.ask_pd(f"/leader/transfer/{successor}", "POST")
+            wait_until(lambda: cluster.find_leader() == successor, f"the leadership of {successor}")
 
     def describe(self, step: str) -> str:
         codes = ", ".join(map(str, sorted(self.codes[step])))

@@ -7,7 +7,7 @@ The words of this package:
   findings into the ledger.
 - An *episode* is one unbroken stretch of a finding.
 - A *cause* is the set of episodes that belong together. The user sees it as one incident.
-- The *founder* of a cause is its one episode that no other cause explains.
+- The *root* of a cause is its one episode that no other cause explains.
 
 An example: tikv1 is paused at 10 s and continued at 30 s. The engine states the pause at once, and that episode founds
 a cause. At 11 s the probe finds the port silent, at 12 s the reads stall, and at 25 s PD misses the heartbeat. The

@@ -71,7 +71,7 @@ class Identity:
 class Cause:
     """The episodes of one cause."""
 
-    founder: Episode  # the one that no other cause explained
+    root: Episode  # the one that no other cause explained
     identity: Identity | None = None
     episodes: list[Episode] = field(default_factory=list)
     components: set[str] = field(default_factory=set)
@@ -81,7 +81,7 @@ class Cause:
     @property
     def is_stated(self) -> bool:
         """Whether it is a fact."""
-        return self.founder.strength is EvidenceStrength.FACT
+        return self.root.strength is EvidenceStrength.FACT
 
     @property
     def own(self) -> list[Episode]:
@@ -120,10 +120,10 @@ class Cause:
         saw the cause clearly before that.
         """
         if self.is_stated:
-            return self.founder.finding.onset
-        is_logged = self.founder.row.signal is Signal.CLIENT  # a client complains long after it has stalled
+            return self.root.finding.onset
+        is_logged = self.root.row.signal is Signal.CLIENT  # a client complains long after it has stalled
         strong = [episode for episode in self.episodes if episode.finding.alone]
-        dating = [self.founder, *(episode for episode in strong if is_logged or not episode.is_rest)]
+        dating = [self.root, *(episode for episode in strong if is_logged or not episode.is_rest)]
         first = min(e.finding.onset for e in dating if e.is_own)
         # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
         exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.signal is not Signal.READS]
@@ -152,7 +152,7 @@ class Cause:
     def is_certain(self, t: float) -> bool:
         """Return whether its findings are enough for an incident: what one vantage point sees for a second or two may
         come from the host itself."""
-        strong = (e for e in self.episodes if e.finding.alone and (e is self.founder or not e.is_rest))
+        strong = (e for e in self.episodes if e.finding.alone and (e is self.root or not e.is_rest))
         lasted = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
         is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in lasted)
         return is_firm or len({e.finding.vantage for e, seconds in lasted if seconds >= MIN_CONFIRMED_S}) > 1
@@ -164,7 +164,7 @@ class Cause:
             finding = episode.finding
             if (earlier := findings.get(finding.key)) is not None:
                 finding = _merge_episode(earlier, episode)
-            elif episode is not self.founder:
+            elif episode is not self.root:
                 finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
             findings[finding.key] = finding
         end = math.inf if identity.ended is None and self.is_between_turns(t) else self.find_end()

@@ -94,7 +94,7 @@ class Fusion:
         """Give each recent episode to the cause that explains it best, or let it found one."""
         recent = set(self._recent)
         self._recent = [episode for episode in self._recent if not episode.is_withdrawn]
-        self._causes = [cause for cause in self._causes if cause.founder not in recent]
+        self._causes = [cause for cause in self._causes if cause.root not in recent]
         by_component: dict[str | None, list[Cause]] = defaultdict(list)
         for cause in self._causes:
             cause.keep_episodes([e for e in cause.episodes if e not in recent], t - 2 * REVIEW_S)
@@ -116,16 +116,16 @@ class Fusion:
                 found.add_episode(episode)
 
     def _pass_on_identities(self, before: list[Cause], t: float) -> bool:
-        """Give each identity to the cause that now holds its founder. Return whether two incidents have become one."""
+        """Give each identity to the cause that now holds its root. Return whether two incidents have become one."""
         has_merged = False
         # A cause that is still founded by the same episode comes first, so that it keeps its own id in a merger.
-        for old in sorted(before, key=_has_lost_founder):
-            heir = None if old.founder.is_withdrawn else old.founder.cause
-            if heir is not None and heir.identity in (None, old.identity):
-                heir.identity = old.identity
+        for old in sorted(before, key=_has_lost_root):
+            successor = None if old.root.is_withdrawn else old.root.cause
+            if successor is not None and successor.identity in (None, old.identity):
+                successor.identity = old.identity
             elif old.identity is not None:
                 has_merged |= self._incidents.pop(old.identity.id, None) is not None
-        self._causes.sort(key=lambda cause: cause.founder.finding.onset)
+        self._causes.sort(key=lambda cause: cause.root.finding.onset)
         for cause in self._causes:
             if cause.identity is None:
                 self._count += 1
@@ -145,7 +145,7 @@ class Fusion:
             if identity.ended is None or cause.find_end() > identity.ended:
                 ended = min(cause.find_recovery(t) or math.inf, successors[cause])
                 identity.ended = None if ended == math.inf else ended
-            if cause.is_stated and not identity.restarted_before and cause.founder.finding.fault in ORDERLY_ENDS:
+            if cause.is_stated and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
             incident = cause.build_incident(identity, t)
             if incident != self._incidents.get(identity.id):
@@ -161,7 +161,7 @@ class Fusion:
             onsets = (next_onset_by_component.get(name, math.inf) for name in cause.components)
             next_onset = min(onsets, default=math.inf)
             successors[cause] = next_onset if cause.find_end() <= next_onset else math.inf
-            next_onset_by_component.update(dict.fromkeys(cause.components, cause.founder.finding.onset))
+            next_onset_by_component.update(dict.fromkeys(cause.components, cause.root.finding.onset))
         return successors
 
     def _cut_episodes(self, cause: Cause, end: float, t: float) -> None:
@@ -182,14 +182,14 @@ class Fusion:
         It continues one if the incident just before was an orderly stop of another component of the same role, which
         had come back.
         """
-        onset = cause.founder.finding.onset
+        onset = cause.root.finding.onset
         earlier = (i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset)
         last = next(earlier, None)
         if last is None or last.cause_ended is None or not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
             return ()
         restarted = (*last.restarted_before, *last.components)
         is_orderly = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
-        is_next = cause.components.isdisjoint(restarted) and all(role(c) is cause.founder.role for c in restarted)
+        is_next = cause.components.isdisjoint(restarted) and all(role(c) is cause.root.role for c in restarted)
         return restarted if is_orderly and is_next else ()
 
     def _retire_old(self, t: float) -> None:
@@ -200,7 +200,7 @@ class Fusion:
 
 
 class _EpisodeRank(NamedTuple):
-    """The order in which episodes are placed. The first episode of a cause becomes its founder."""
+    """The order in which episodes are placed. The first episode of a cause becomes its root."""
 
     strength: EvidenceStrength
     is_component_blip: bool  # a component's slowness that was over too soon to count comes even after the clients
@@ -221,16 +221,16 @@ class _CauseRank(NamedTuple):
     distance_s: float  # between the two onsets
 
 
-def _has_lost_founder(cause: Cause) -> bool:
-    """Return whether the founder of a cause now belongs to no cause, or to one that another episode has founded."""
-    heir = cause.founder.cause
-    return heir is None or heir.founder is not cause.founder
+def _has_lost_root(cause: Cause) -> bool:
+    """Return whether the root of a cause now belongs to no cause, or to one that another episode has founded."""
+    successor = cause.root.cause
+    return successor is None or successor.root is not cause.root
 
 
 def _find_review_start(episode: Episode) -> float:
-    """Return when the episode or the founder of its cause was first seen, whichever is later."""
-    founder = episode.cause.founder if episode.cause else episode
-    return max(episode.finding.seen, founder.finding.seen)
+    """Return when the episode or the root of its cause was first seen, whichever is later."""
+    root = episode.cause.root if episode.cause else episode
+    return max(episode.finding.seen, root.finding.seen)
 
 
 def _rank_episode(episode: Episode) -> _EpisodeRank:
@@ -270,14 +270,14 @@ def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[
 
 
 def _rank_cause(cause: Cause, episode: Episode, ruling: Ruling) -> _CauseRank:
-    founder = cause.founder
-    later_s = founder.finding.onset - episode.finding.onset
-    is_apart = abs(later_s) > founder.row.timing.slack_s
+    root = cause.root
+    later_s = root.finding.onset - episode.finding.onset
+    is_apart = abs(later_s) > root.row.timing.slack_s
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_rest,
         ruling=ruling,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,
-        is_of_pd=not is_apart and founder.role is Role.PD,
+        is_of_pd=not is_apart and root.role is Role.PD,
         distance_s=abs(later_s),
     )

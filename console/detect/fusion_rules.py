@@ -31,9 +31,9 @@ class Ruling(IntEnum):
 def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """Components of one role that fail in the same moment and in the same way have one cause."""
     finding = episode.finding
-    first = cause.founder.finding
+    first = cause.root.finding
     is_outage = episode.strength <= EvidenceStrength.SIGN and episode.row.shows is Kind.OUTAGE and not episode.is_rest
-    is_alike = finding.symptom is first.symptom and episode.role is cause.founder.role
+    is_alike = finding.symptom is first.symptom and episode.role is cause.root.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
     is_lasting = cause.until > finding.onset
     return Ruling.OWN if is_outage and is_alike and is_together and is_lasting else None
@@ -67,8 +67,8 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
 
 
 def split_stronger(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
-    """Every other fact opens an incident of its own, as does a symptom that says more than the cause's founder."""
-    is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.founder.strength
+    """Every other fact opens an incident of its own, as does a symptom that says more than the cause's root."""
+    is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.root.strength
     return Ruling.SPLIT if is_stronger else None
 
 
@@ -80,12 +80,10 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
         is_reached = True
     elif name is None or not cause.components:  # clients feel every cause, and a load concerns every store
         is_reached = (
-            name is None
-            or episode.strength >= EvidenceStrength.SPREAD
-            or cause.founder.strength is EvidenceStrength.LOAD
+            name is None or episode.strength >= EvidenceStrength.SPREAD or cause.root.strength is EvidenceStrength.LOAD
         )
     elif row.strength is EvidenceStrength.SPREAD:
-        is_reached = episode.role is cause.founder.role
+        is_reached = episode.role is cause.root.role
     else:
         is_reached = row.strength >= EvidenceStrength.ECHO and any(
             e.finding.component == name for e in _list_strong(cause)
@@ -96,7 +94,7 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
 def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     """An effect does not come before its cause. What is left of the cause before goes on with the next one."""
     finding = episode.finding
-    first = cause.founder
+    first = cause.root
     early_s = first.finding.onset - finding.onset
     slack_s = first.row.timing.slack_s
     if episode.is_rest:
@@ -122,7 +120,7 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
         return None
     finding = episode.finding
     timing = episode.row.timing
-    is_together = timing.is_exact and finding.onset - cause.founder.finding.onset <= timing.slack_s
+    is_together = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
     is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
     return Ruling.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else Ruling.EFFECT
 
@@ -135,8 +133,8 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     is_repeated = any(
         e.finding.key == finding.key and e.is_short and finding.onset - e.end <= LOOP_GAP_S for e in cause.own
     )
-    is_brief = cause.until - cause.founder.finding.onset <= SHORT_S
-    own_pause_s = _PAUSE_S_BY_SIGNALS.get((cause.founder.row.signal, episode.row.signal), 0.0)
+    is_brief = cause.until - cause.root.finding.onset <= SHORT_S
+    own_pause_s = _PAUSE_S_BY_SIGNALS.get((cause.root.row.signal, episode.row.signal), 0.0)
     is_soon = finding.onset - cause.until < (SHORT_S if is_brief else own_pause_s)
     return Ruling.OWN if is_repeated or is_soon else None
 
@@ -171,9 +169,9 @@ def _list_strong(cause: Cause) -> list[Episode]:
 
 
 def _is_sign_of(episode: Episode, cause: Cause) -> bool:
-    """Return whether an episode shows an inferred cause itself, as well as the founder does."""
+    """Return whether an episode shows an inferred cause itself, as well as the root does."""
     if cause.is_stated or episode.is_rest or episode.strength is EvidenceStrength.HINT:
         return False
-    first = cause.founder
+    first = cause.root
     is_peer = episode.strength is first.strength or first.strength >= EvidenceStrength.ECHO
     return is_peer and episode.finding.component in (cause.components or (None,))

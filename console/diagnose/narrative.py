@@ -287,14 +287,14 @@ def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Inc
     """Return the part that a member had in PD when the incident began, and who leads since."""
     lost = found.get(Symptom.LEADER_LOST)
     moved = found.get(Symptom.LEADER_MOVED)
-    heir = moved.other if moved else cluster.leader
+    successor = moved.other if moved else cluster.leader
     if lost is not None and lost.alone and lost.active:
         return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - lost.onset)}."
     if lost is not None and lost.alone and lost.cleared is not None:
-        successor = f", until {heir} took over" if heir not in (None, name) else ""
-        return f"It was PD's leader, and PD had none for {format_duration(lost.cleared - lost.onset)}{successor}."
+        takeover = f", until {successor} took over" if successor not in (None, name) else ""
+        return f"It was PD's leader, and PD had none for {format_duration(lost.cleared - lost.onset)}{takeover}."
     if moved is not None or _has_handed_over(name, incident, cluster):
-        return f"{heir} took over as PD's leader."
+        return f"{successor} took over as PD's leader."
     if incident.cause_ended is not None or cluster.leader is None:
         return ""
     if lost is not None and (lost.active or cluster.leader != name):

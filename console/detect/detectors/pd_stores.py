@@ -17,7 +17,7 @@ HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
 LATE_HEARTBEAT_S = 12.5  # the period, the transport and the slack of a busy machine
 MIN_KNOWN_SHARE = 0.9  # of the leaders known before
 LEAVING_S = 20.0  # if no leader has left for this long, the remaining ones stay
-MAX_NAMED_HEIRS = 3
+MAX_NAMED_SUCCESSORS = 3
 
 
 class PdStoreDetector(Detector):
@@ -57,8 +57,8 @@ class PdStoreDetector(Detector):
             before = before if t - left_at < LEAVING_S else self._leaders
             self._leaving[name] = t, before
             if not count:
-                heirs = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
-                other = join_words(heirs) if 0 < len(heirs) <= MAX_NAMED_HEIRS else "other stores"
+                successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
+                other = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
                 ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=other)
         self._leaders = leaders
 
