@@ -26,8 +26,8 @@ from .child import join_troubles, run_child, write_state
 from .coverage import FaultCoverage
 from .history import HistoryWriter
 from .key_space import KeySpace, KeysRemainError
-from .oracles.judge import OracleClients
-from .oracles.panel import OraclePanel
+from .oracles.checker import OracleClients
+from .oracles.composite_checker import CompositeChecker
 from .order import CONCLUDE_LINE, HISTORY_FOLDER, CheckOrder
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
 
@@ -54,7 +54,7 @@ class CheckProcess:
         self._keys = KeySpace(order, lab, db, client)
         oracle_clients = oracle_clients or self._create_oracle_clients(lab)
         oracle_clients.raw.bind(self._keys.cluster)
-        self._oracles = OraclePanel(order, lab, oracle_clients)
+        self._oracles = CompositeChecker(order, lab, oracle_clients)
         self._concludes = False
         self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
         self._recorder: Recorder | None = None

@@ -169,7 +169,7 @@ def _describe_diagnoses(state: RunState) -> str:
 def _find_refusal_code(state: RunState) -> str:
     if state.crashes:  # the guard refuses further faults once a server is down
         return ""
-    if state.began is not None and state.check is not None and any(result.breaches for result in state.check.oracles):
+    if state.began is not None and state.check is not None and any(result.violations for result in state.check.oracles):
         return ""
     if state.refusal is not None and state.refusal.code != "NOT_APPLIED":
         return state.refusal.code
@@ -184,8 +184,8 @@ def _judge_status(
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
     oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
-    if breach := next((v for v in oracle_verdicts if v.passed is False), None):
-        return Status.REJECTED, f"{breach.criterion} did not hold: {breach.meaning}"
+    if violation := next((v for v in oracle_verdicts if v.passed is False), None):
+        return Status.REJECTED, f"{violation.criterion} did not hold: {violation.meaning}"
     if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
         return Status.FAILED, "; ".join(failures)
     rejected = _find_rejection(state, verdicts)

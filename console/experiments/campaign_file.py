@@ -96,14 +96,14 @@ def _set_parameter(e: Experiment, injecting: list[dict[str, Any]], axis: str, va
 
 def check_campaign(document: ExperimentDocument, digest: str = "") -> Campaign | list[FileProblem]:
     """Return the campaign, or every problem of the file in the order of its lines."""
-    checker = _Checker(document)
+    checker = _Validator(document)
     campaign = checker.build_campaign(digest)
     if checker.problems:
         return sorted(checker.problems, key=lambda p: int(p.where.rpartition(":")[2] or 0))
     return campaign
 
 
-class _Checker:
+class _Validator:
     """Collects problems; a wrong field does not hide the next one."""
 
     def __init__(self, document: ExperimentDocument) -> None:

@@ -219,7 +219,7 @@ def _build_oracle_metric(oracle: Oracle) -> CriterionMetric:
         return next((result for result in results if result.oracle is oracle), unknown)
 
     return CriterionMetric(
-        "", _HELP_BY_ORACLE[oracle], lambda m: find_result(m).breaches, explain=lambda m: find_result(m).message
+        "", _HELP_BY_ORACLE[oracle], lambda m: find_result(m).violations, explain=lambda m: find_result(m).message
     )
 
 

@@ -102,7 +102,7 @@ class Execution:
         state.check = await self._context.stop_check() or running
         self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
         for result in state.check.oracles:
-            self._add_mark("not checked" if result.breaches is None else "checked", result.message)
+            self._add_mark("not checked" if result.violations is None else "checked", result.message)
 
     async def _note_crashes(self) -> None:
         """Note the servers that have crashed.

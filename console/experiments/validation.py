@@ -169,14 +169,14 @@ def check_experiment(
     Args:
         asked: Fields of `Runtime` from the command line.
     """
-    checker = _Checker(document, asked or {})
+    checker = _Validator(document, asked or {})
     experiment = checker.check_file()
     if checker.problems or experiment is None:
         return sort_by_line(checker.problems)
     return experiment
 
 
-class _Checker:
+class _Validator:
     """Collects problems; a wrong field does not hide the next one."""
 
     def __init__(self, document: ExperimentDocument, asked: Mapping[str, Any]) -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 
 class Oracle(StrEnum):
-    """A promise that is tested, by the name of the criterion that counts its breaches."""
+    """A promise that is tested, by the name of the criterion that counts its violations."""
 
     REPLICAS = "unequal_replicas"
     SETTLED = "unsettled"
@@ -25,5 +25,5 @@ class OracleResult(Struct, frozen=True):
     """What one oracle has found."""
 
     oracle: Oracle
-    breaches: int | None  # None if it could test nothing
-    message: str  # the first breach, or what was tested, or why nothing was
+    violations: int | None = field(name="breaches")  # None if it could test nothing
+    message: str  # the first violation, or what was tested, or why nothing was

@@ -74,13 +74,13 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
 @pytest.mark.parametrize("act", ["kill", *sorted((ACT_BY_NAME.keys() & FAULTS) - {"kill"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
     results = check(act).oracles
-    assert {result.oracle: result.breaches for result in results} == dict.fromkeys(Oracle, 0), results
+    assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results
 
 
 @pytest.mark.thorough
 def test_timestamps_are_followed_across_a_change_of_the_leader(check: Check) -> None:
     result = check(FaultWord.KILL, "pd-leader").oracles[0]
-    assert result.breaches == 0
+    assert result.violations == 0
     assert " and pd" in result.message
 
 
@@ -98,8 +98,8 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
     check: Check, bug: PlantedBug, target: str, oracle: Oracle, words: str
 ) -> None:
     state = check(FaultWord.KILL, target, bug=bug, regions=36 if oracle is Oracle.SETTLED else 6)
-    (found,) = (result for result in state.oracles if result.breaches != 0)
-    assert (found.oracle, bool(found.breaches)) == (oracle, True)
+    (found,) = (result for result in state.oracles if result.violations != 0)
+    assert (found.oracle, bool(found.violations)) == (oracle, True)
     assert words in found.message
     assert state.judgement.verdict is Verdict.VALID
 
@@ -108,7 +108,7 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
 def test_a_store_that_stays_away_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
     results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
     assert "regions with a replica that lags behind" in results[Oracle.SETTLED].message
-    assert results[Oracle.REPLICAS].breaches is None
+    assert results[Oracle.REPLICAS].violations is None
 
 
 @pytest.mark.thorough

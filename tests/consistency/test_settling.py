@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from console.consistency.oracles.settling import SettlingJudge
+from console.consistency.oracles.settling import SettlingChecker
 from console.consistency.order import build_order
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.oracles import OracleResult
@@ -45,7 +45,7 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
 
         lab.pd.ask_any = lambda method, path, *_, **__: answer(method, path)
         order = replace(build_order(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
-        oracle = SettlingJudge(order, lab, None)
+        oracle = SettlingChecker(order, lab, None)
         await oracle.prepare()
         learners.update(tikv=on_tikv, tiflash=on_tiflash)
         return await oracle.conclude()
@@ -55,11 +55,11 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
 
 @pytest.mark.thorough
 def test_only_learners_on_tikv_count() -> None:
-    assert (settle(on_tiflash=1).breaches, settle(on_tikv=1).breaches) == (0, 1)
+    assert (settle(on_tiflash=1).violations, settle(on_tikv=1).violations) == (0, 1)
 
 
 @pytest.mark.thorough
 def test_a_standing_timestamp_is_not_measured_beside_a_tidb() -> None:
-    assert settle(advances=False).breaches == 1
+    assert settle(advances=False).violations == 1
     result = settle(advances=False, through_sql=True)
-    assert (result.breaches, "not measured" in result.message) == (0, True)
+    assert (result.violations, "not measured" in result.message) == (0, True)

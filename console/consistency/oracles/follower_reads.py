@@ -17,12 +17,12 @@ from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import pluralize
 
-from .judge import Judge, OracleClients
+from .checker import Checker, OracleClients
 
 PERIOD_S = 0.5  # between two writes to one range
 
 
-class FollowerReadJudge(Judge):
+class FollowerReadChecker(Checker):
     """Writes a new key again and again in each range, and at once asks every follower for it."""
 
     oracle = Oracle.FOLLOWER_READS
@@ -30,8 +30,8 @@ class FollowerReadJudge(Judge):
     def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
         super().__init__(order, lab, clients)
         self._read_count = 0
-        self._breach_count = 0
-        self._first_breach = ""
+        self._violation_count = 0
+        self._first_violation = ""
 
     async def watch(self) -> None:
         await asyncio.gather(*map(self._keep_writing, range(self._order.parts)))
@@ -52,15 +52,15 @@ class FollowerReadJudge(Judge):
                 continue
             self._read_count += 1
             if read.found != (value,):
-                self._breach_count += 1
-                self._first_breach = self._first_breach or (
+                self._violation_count += 1
+                self._first_violation = self._first_violation or (
                     f"a follower read from {read.store} missed the key {key.decode()}, "
                     f"although {write.store} had acknowledged its write"
                 )
 
     async def conclude(self) -> OracleResult:
         reads = pluralize(self._read_count, "read")
-        if not self._breach_count and self._read_count < MIN_TESTED_OPERATIONS:
+        if not self._violation_count and self._read_count < MIN_TESTED_OPERATIONS:
             raise PlatformError(f"followers answered {reads}, and {MIN_TESTED_OPERATIONS} are needed")
         tested = f"{reads} from followers showed the newest write"
-        return OracleResult(self.oracle, self._breach_count, self._first_breach or tested)
+        return OracleResult(self.oracle, self._violation_count, self._first_violation or tested)

@@ -23,7 +23,7 @@ from console.model.text import join_words, pluralize
 from console.tikv.raw_client import Checksum
 from console.tikv.region_route import RegionRoute, parse_region
 
-from .judge import Judge, OracleClients
+from .checker import Checker, OracleClients
 
 BALLAST_KEYS = 50  # of each range
 BALLAST_BYTES = 200  # of each value
@@ -43,7 +43,7 @@ class _Comparison:
     left_out_count: int = 0  # regions that were written all the time, did not answer, or were not reached in time
 
 
-class ReplicaJudge(Judge):
+class ReplicaChecker(Checker):
     """Compares the replicas of every region with each other, and those of the ballast with what was written."""
 
     oracle = Oracle.REPLICAS

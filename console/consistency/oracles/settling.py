@@ -16,7 +16,7 @@ from console.model.text import pluralize
 from console.tikv.pd_answers import AnswerError, reduce_count
 from console.tikv.timestamp_client import convert_to_wall
 
-from .judge import Judge, OracleClients
+from .checker import Checker, OracleClients
 
 POLL_S = 1.0
 _TROUBLE_BY_CHECK = {
@@ -46,7 +46,7 @@ class _Order:
         return max(self.leaders_by_store.values()) - min(self.leaders_by_store.values())
 
 
-class SettlingJudge(Judge):
+class SettlingChecker(Checker):
     """Waits until PD lists no more faulty regions than before, leaders are back and the resolved timestamp moves.
 
     The state before the faults is the measure, since learners or an uneven placement may be intended.

@@ -17,7 +17,7 @@ from console.model.text import join_words, pluralize
 from console.tikv.cluster_identity import ask_cluster_id
 from console.tikv.timestamp_client import convert_to_wall
 
-from .judge import Judge, OracleClients
+from .checker import Checker, OracleClients
 
 PERIOD_S = 0.1  # between two requests to a member that answers
 REFUSED_PERIOD_S = 1.0  # A follower writes each refusal to its log.
@@ -30,7 +30,7 @@ class _Answer(NamedTuple):
     member: str
 
 
-class TimestampJudge(Judge):
+class TimestampChecker(Checker):
     """Asks all members for timestamps at the same time, and holds each answer against the earlier ones."""
 
     oracle = Oracle.TIMESTAMPS
@@ -42,8 +42,8 @@ class TimestampJudge(Judge):
         self._highest = _Answer(0, "")
         self._answer_count = 0
         self._answering: set[str] = set()
-        self._breach_count = 0
-        self._first_breach = ""
+        self._violation_count = 0
+        self._first_violation = ""
         self._last_failure = "no member is known"
 
     async def prepare(self) -> None:
@@ -72,9 +72,9 @@ class TimestampJudge(Judge):
         self._highest = max(self._highest, answer)
         if answer.timestamp > earlier.timestamp:
             return
-        self._breach_count += 1
+        self._violation_count += 1
         back_s = convert_to_wall(earlier.timestamp) - convert_to_wall(answer.timestamp)
-        self._first_breach = self._first_breach or (
+        self._first_violation = self._first_violation or (
             f"{answer.member} gave the timestamp {answer.timestamp} after {earlier.member} had given "
             f"{earlier.timestamp}, which is {back_s:.3f} s later"
         )
@@ -83,4 +83,4 @@ class TimestampJudge(Judge):
         if not self._answer_count:
             raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
         tested = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._answering))} rose in order"
-        return OracleResult(self.oracle, self._breach_count, self._first_breach or tested)
+        return OracleResult(self.oracle, self._violation_count, self._first_violation or tested)

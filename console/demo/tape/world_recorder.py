@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 from msgspec.structs import replace
 
 from console.consistency.child import Work
-from console.consistency.oracles.judge import OracleClients
+from console.consistency.oracles.checker import OracleClients
 from console.consistency.order import CheckOrder
 from console.consistency.process import CheckProcess
 from console.faults.server_endpoint import open_member_endpoint

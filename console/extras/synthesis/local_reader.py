@@ -59,7 +59,7 @@ def _list_subject_terms(meaning: Meaning) -> list[str]:
     return load_lexicon().list_content(found[1]) if found else []
 
 
-class SentenceJudge(Protocol):
+class SentenceClassifier(Protocol):
     """The part of `LocalModels` that the reader uses."""
 
     name: str
@@ -69,7 +69,9 @@ class SentenceJudge(Protocol):
     def score_contradiction(self, premise: str, hypothesis: str) -> float: ...
 
 
-def find_contradictions(statements: Sequence[Statement], judge: SentenceJudge) -> tuple[list[Contradiction], list[str]]:
+def find_contradictions(
+    statements: Sequence[Statement], judge: SentenceClassifier
+) -> tuple[list[Contradiction], list[str]]:
     """Return the contradictions of the rules and of the model, and notes on who read the texts and on what was cut."""
     notes = [f"texts read on this machine by {judge.name} and by rules of thumb"]
     if len(statements) >= MAX_STATEMENTS:
@@ -92,7 +94,7 @@ def find_contradictions(statements: Sequence[Statement], judge: SentenceJudge) -
     return list(found.values()), notes
 
 
-def _list_pairs(statements: Sequence[Statement], judge: SentenceJudge) -> list[tuple[Meaning, Meaning]]:
+def _list_pairs(statements: Sequence[Statement], judge: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:
     first_by_text: dict[str, Statement] = {}
     for statement in filter(text_claims.is_claim, statements):
         first_by_text.setdefault(statement.assertion, statement)

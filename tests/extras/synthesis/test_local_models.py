@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 from console.extras.synthesis import model_reader
 from console.extras.synthesis.command import synth
 from console.extras.synthesis.local_models import INFERENCE_MODEL, LocalModelError, locate_model
-from tests.extras.synthesis.test_local_reader import REWORDED_PAIR, FakeJudge
+from tests.extras.synthesis.test_local_reader import REWORDED_PAIR, FakeClassifier
 
 
 def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:
@@ -26,7 +26,7 @@ def run_synth(folder: Path, *words: str, text: str = REWORDED_PAIR) -> Result:
 
 @pytest.mark.parametrize("option", ["--local-model", "--model-folder=models"])
 def test_anthropic_is_not_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: str) -> None:
-    monkeypatch.setattr("console.extras.synthesis.command.LocalModels", lambda *_: FakeJudge())
+    monkeypatch.setattr("console.extras.synthesis.command.LocalModels", lambda *_: FakeClassifier())
     monkeypatch.setattr(model_reader, "find_contradictions", Mock(side_effect=AssertionError))
     assert "after the name of the step" in run_synth(tmp_path, option, "contradictions").stderr
     assert json.loads(run_synth(tmp_path, option, "--json").stdout)["found_by"] == ["local model: fake"]

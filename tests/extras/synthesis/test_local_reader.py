@@ -15,7 +15,7 @@ FIGURES = "Ann: The store recovers within 30 s.\nBo: The store recovers within 9
 
 
 @dataclass
-class FakeJudge:
+class FakeClassifier:
     """Finds all sentences equally similar. `scores`: of the first question, and of all later ones."""
 
     similarity: float = 0.8
@@ -34,16 +34,16 @@ class FakeJudge:
 @pytest.mark.parametrize(
     ("text", "judge", "finders"),
     [
-        (REWORDED_PAIR, FakeJudge(), ["local model: fake"]),
-        (REWORDED_PAIR, FakeJudge(scores=(1.0, 0.5)), []),
-        (REWORDED_PAIR, FakeJudge(similarity=0.4), ["local model: fake"]),
-        (REWORDED_PAIR, FakeJudge(similarity=0.2), []),
-        ("Logs go to Loki.\nMetrics stay in Prometheus.", FakeJudge(similarity=0.4), []),
-        (FIGURES, FakeJudge(), ["rule of thumb: different figures; local model: fake"]),
-        (FIGURES, FakeJudge(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
+        (REWORDED_PAIR, FakeClassifier(), ["local model: fake"]),
+        (REWORDED_PAIR, FakeClassifier(scores=(1.0, 0.5)), []),
+        (REWORDED_PAIR, FakeClassifier(similarity=0.4), ["local model: fake"]),
+        (REWORDED_PAIR, FakeClassifier(similarity=0.2), []),
+        ("Logs go to Loki.\nMetrics stay in Prometheus.", FakeClassifier(similarity=0.4), []),
+        (FIGURES, FakeClassifier(), ["rule of thumb: different figures; local model: fake"]),
+        (FIGURES, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
 )
-def test_a_pair_is_listed_once_with_its_finders(text: str, judge: FakeJudge, finders: list[str]) -> None:
+def test_a_pair_is_listed_once_with_its_finders(text: str, judge: FakeClassifier, finders: list[str]) -> None:
     found, _ = local_reader.find_contradictions(split_statements({"n": text}), judge)
     assert [c.found_by for c in found] == finders
 
@@ -61,13 +61,13 @@ def test_a_pair_is_listed_once_with_its_finders(text: str, judge: FakeJudge, fin
     ],
 )
 def test_statements_that_cannot_contradict_are_not_judged(text: str) -> None:
-    judge = FakeJudge()
+    judge = FakeClassifier()
     local_reader.find_contradictions(split_statements({"n": text}), judge)
     assert not judge.asked
 
 
 def test_too_many_pairs_are_cut_with_a_note() -> None:
-    judge, text = FakeJudge(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
+    judge, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
     _, notes = local_reader.find_contradictions(split_statements({"n": text}), judge)
     assert len(judge.asked) == local_reader.MAX_JUDGED_PAIRS
     assert "only the 300 most similar of 435 pairs" in notes[-1]

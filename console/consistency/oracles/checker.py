@@ -21,7 +21,7 @@ class OracleClients:
     timestamps: TimestampClient
 
 
-class Judge(ABC):
+class Checker(ABC):
     """One oracle during one check. Whatever it writes has the check's prefix, and is removed with the check's keys."""
 
     oracle: ClassVar[Oracle]
