@@ -18,7 +18,7 @@ from console.model import text
 from tests.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
 # A busy machine is no defect of the code, so no property test fails for being slow. Every run tries the same examples,
-# so that a change is judged by itself; `make fuzz` looks for new ones.
+# so that a change is evaluated by itself; `make fuzz` looks for new ones.
 settings.register_profile("console", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("console")
 

@@ -36,7 +36,7 @@ from console.model.vocabulary import (
     is_correct_diagnosis,
 )
 from console.observe.record import FlightRecord
-from console.session.replay.judge import build_report
+from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightIncident, FlightResult, ModeResult
 from console.sim.evaluate.score import FlightScore, score_flight
@@ -161,8 +161,8 @@ def test_silence_is_right_only_of_what_shows_nothing(kind: str) -> None:
     unseen = kind in SAME_AS and SAME_AS[kind].unseen
     assert score_answers(kind).faulty is not unseen
     lab = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})
-    judged = build_report(FlightRecord(Path("made-up"), observations=[lab]), reveal=True)
-    assert judged["score"] == {"detected": False, "right": unseen, "false_incidents": 0}
+    evaluated = build_report(FlightRecord(Path("made-up"), observations=[lab]), reveal=True)
+    assert evaluated["score"] == {"detected": False, "right": unseen, "false_incidents": 0}
 
 
 # -- detectors and symptoms ------------------------------------------------------------------------------------------

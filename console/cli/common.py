@@ -370,10 +370,10 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
     """
 
     from console.model.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.component_health import judge_components, list_silent
+    from console.model.component_health import evaluate_components, list_silent
 
     def is_well(cluster: Cluster) -> bool:
-        return all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role))
+        return all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role))
 
     def is_observed() -> bool:
         cluster = session.cluster
@@ -391,18 +391,18 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
     return await session.wait_until(is_observed, timeout_s)
 
 
-async def wait_until_judged(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
+async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
     """Wait until PD has told its configuration and its checks of regions, and every incident is certain or over."""
     told_at: list[float] = []  # when PD had told all
 
-    def is_judged() -> bool:
+    def is_evaluated() -> bool:
         view = session.view()
         if not told_at and view.cluster.regions.total is not None and LAST_CONFIG in view.cluster.config:
             told_at.append(view.now)
         is_seen = bool(told_at) and view.now - told_at[0] >= DETECTION_S
         return is_seen and all(i.sure or i.ended is not None for i in view.incidents)
 
-    await session.wait_until(is_judged, timeout_s)
+    await session.wait_until(is_evaluated, timeout_s)
 
 
 def check_answered(view: View) -> None:

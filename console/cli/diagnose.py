@@ -28,12 +28,12 @@ from .common import (
     print_table,
     run_async,
     run_session,
-    wait_until_judged,
+    wait_until_evaluated,
     wait_until_observed,
 )
 
 if TYPE_CHECKING:
-    from console.diagnose.pipeline import JudgedIncident
+    from console.diagnose.pipeline import DiagnosedIncident
     from console.session.live import Session
 
 EVIDENCE_TIMEOUT_S = 30.0  # for reading logs and tickets, before the deadline of the model begins
@@ -97,10 +97,10 @@ async def _diagnose_incident(
     options.settings.diagnose.auto = "off"  # only the chosen incident is diagnosed, and no other interrupts that
     async with run_session(options, "the diagnosis is done") as session:
         await wait_until_observed(session)
-        if not await session.wait_until(lambda: bool(session.judged), seconds):
+        if not await session.wait_until(lambda: bool(session.diagnosed), seconds):
             return None
         await asyncio.sleep(min(3.0, seconds))  # collect more evidence than the first symptom
-        incidents = [j.incident for j in session.judged]
+        incidents = [j.incident for j in session.diagnosed]
         incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
         if name and not incident_id:
             known = ", ".join(f"{i.id} ({i.component})" for i in incidents)
@@ -209,12 +209,12 @@ def _find_host(session: Session, component: str) -> str | None:
     return instance.host or None if instance is not None else None
 
 
-async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:
+async def _is_injected(session: Session, diagnosed: DiagnosedIncident) -> bool | None:
     """Return whether an injection of any process explains an incident; None if the journal cannot tell, as for a
     cluster that is known only by PD's address."""
     actor = session.components.actor
     clock = session.components.clock
-    incident = judged.incident
+    incident = diagnosed.incident
     if actor is None:
         return None
     try:
@@ -223,7 +223,8 @@ async def _is_injected(session: Session, judged: JudgedIncident) -> bool | None:
         return None
     began_wall = clock.wall() - (session.now() - incident.began) / clock.speed
     return (
-        find_fault(faults, actor.lab.id, f"{incident.component},{judged.diagnosis.component}", began_wall) is not None
+        find_fault(faults, actor.lab.id, f"{incident.component},{diagnosed.diagnosis.component}", began_wall)
+        is not None
     )
 
 
@@ -232,7 +233,7 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
         complete = await wait_until_observed(session)
         await asyncio.sleep(seconds)
         if complete:
-            await wait_until_judged(session)
+            await wait_until_evaluated(session)
         listed = {i.id for i in list_open(session.view().incidents)}
         found = [
             {
@@ -247,7 +248,7 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
                 "confidence": j.diagnosis.confidence,
                 "injected": await _is_injected(session, j),
             }
-            for j in tuple(session.judged)
+            for j in tuple(session.diagnosed)
             if j.incident.id in listed
         ]
         return found, session.view()

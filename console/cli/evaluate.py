@@ -97,7 +97,7 @@ def evaluate(
     as_json: bool,
     out: Path | None,
 ) -> int:
-    """Simulate scenarios and controls, judge them without the truth, and compare the answers with it."""
+    """Simulate scenarios and controls, evaluate them without the truth, and compare the answers with it."""
     from console.sim.evaluate import eval_report, harness
     from console.sim.evaluate.flight import DETECTION_MODES
 
@@ -217,7 +217,7 @@ def _list_record_files(place: Path) -> list[Path]:
 
 
 def _score_record(path: Path, blind: bool) -> RecordScore:
-    from console.session.replay.judge import build_report
+    from console.session.replay.json_report import build_report
 
     try:
         record = read_record(path)

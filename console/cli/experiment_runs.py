@@ -32,7 +32,7 @@ from .common import CommandError, emit_json, print_table, query_database, run_as
 def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as_json: bool) -> int:
     """Compare two runs, as before and after an upgrade: versions, outage, recovery, and what really differs.
 
-    A RUN stands for all runs of its `--repeat`; join other runs by commas. Figures are judged from three runs a side
+    A RUN stands for all runs of its `--repeat`; join other runs by commas. Figures are evaluated from three runs a side
     on, and only beyond the noise among those. The earlier run comes first, except with --fail-if-worse.
     """
     try:

@@ -1,4 +1,4 @@
-"""The command `history`: judge what clients read and wrote."""
+"""The command `history`: evaluate what clients read and wrote."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _parse_initial(_context: click.Context, _option: click.Parameter, text: str 
 @click.option("--negative-balances", "may_overdraw", is_flag=True, help="Allow negative balances in a bank's history.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json: bool) -> int:
-    """Judge the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
+    """Evaluate the history in FILE: Jepsen's history.edn, or its events in JSON, up to 2 GB and 10 million events.
 
     FILE may be the folder of a run, such as store/latest.
 
@@ -69,22 +69,22 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
                 click.echo(f"checking {clean_line(found, 600)}", err=True)
                 file = found
             recorded = History(file, Model(model))
-            judgement = recorded.judge(initial, may_overdraw=may_overdraw)
+            analysis = recorded.evaluate(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:
             raise CommandError(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
     if as_json:
-        counts = {"operations": len(recorded.operations), "checked": judgement.checked, "unknown": judgement.unknown}
-        evidence = [_to_data(each, recorded) for each in judgement.evidence]
-        emit_json({"verdict": judgement.verdict.value, "reason": judgement.reason, **counts, "evidence": evidence})
+        counts = {"operations": len(recorded.operations), "checked": analysis.checked, "unknown": analysis.unknown}
+        evidence = [_to_data(each, recorded) for each in analysis.evidence]
+        emit_json({"verdict": analysis.verdict.value, "reason": analysis.reason, **counts, "evidence": evidence})
     else:
-        click.echo(f"{judgement.verdict}: {format_counts(judgement).rpartition(', ')[0]}")
-        if judgement.reason:
-            click.echo(judgement.reason)
-        if judgement.evidence:
+        click.echo(f"{analysis.verdict}: {format_counts(analysis).rpartition(', ')[0]}")
+        if analysis.reason:
+            click.echo(analysis.reason)
+        if analysis.evidence:
             click.echo()
-            rows = [_to_row(each, recorded) for each in judgement.evidence]
+            rows = [_to_row(each, recorded) for each in analysis.evidence]
             print_table(rows, ("client", "key", "operation", "outcome", "began", "ended"))
-    return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
+    return EXIT_CODE_BY_VERDICT.get(analysis.verdict, ExitCode.NOT_RUN)
 
 
 def _to_row(operation: Operation, recorded: History) -> tuple[object, ...]:

@@ -47,14 +47,14 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
     if recording is None:
         return ExitCode.OK
     state, crashes = recording
-    judgement = state.judgement
+    analysis = state.analysis
     if as_json:
         figures = {
             name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble", "unled")
         }
-        emit_json({**msgspec.to_builtins(judgement), **figures, "crashes": [crash.to_data() for crash in crashes]})
+        emit_json({**msgspec.to_builtins(analysis), **figures, "crashes": [crash.to_data() for crash in crashes]})
     else:
-        lines = (format_counts(judgement), judgement.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
+        lines = (format_counts(analysis), analysis.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
         click.echo(
             "\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.trouble)))
         )
@@ -64,7 +64,7 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
             click.echo("rejected: keep the log and a copy of the data of each server that crashed")
     if crashes:
         return ExitCode.CHECK_FAILED
-    return EXIT_CODE_BY_VERDICT.get(judgement.verdict, ExitCode.NOT_RUN)
+    return EXIT_CODE_BY_VERDICT.get(analysis.verdict, ExitCode.NOT_RUN)
 
 
 async def _record_history(options: Options, request: CheckRequest, seconds: float, as_json: bool) -> _Recording | None:

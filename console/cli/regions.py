@@ -8,7 +8,7 @@ import click
 
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
-from console.model.region_health import RegionHealth, RegionState, describe_other_peers, judge_regions
+from console.model.region_health import RegionHealth, RegionState, describe_other_peers, evaluate_regions
 from console.tikv.region_answers import format_key
 
 from .common import (
@@ -20,7 +20,7 @@ from .common import (
     print_table,
     run_async,
     run_session,
-    wait_until_judged,
+    wait_until_evaluated,
     wait_until_observed,
 )
 
@@ -41,24 +41,24 @@ def regions(as_json: bool, **given: Any) -> int:
     """
     cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
     listed = cluster.region_list
-    judged = judge_regions(cluster)
+    evaluated = evaluate_regions(cluster)
     failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}
     if as_json:
-        rows = [_to_data(health) for health in judged]
+        rows = [_to_data(health) for health in evaluated]
         emit_json({"count": listed.total, "complete": listed.is_whole, "checks": failed_checks, "regions": rows})
     else:
-        print_table(map(_build_row, judged), ("region", "state", "leader", "other peers", "start key", "operator"))
+        print_table(map(_build_row, evaluated), ("region", "state", "leader", "other peers", "start key", "operator"))
         if not listed.is_whole:
             checks = "".join(f"; {count:,} {check}" for check, count in failed_checks.items())
-            click.echo(f"{len(judged)} of {listed.total:,} regions are listed{checks}")
-    is_troubled = any(h.state is not RegionState.OK for h in judged) or (failed_checks and not listed.is_whole)
+            click.echo(f"{len(evaluated)} of {listed.total:,} regions are listed{checks}")
+    is_troubled = any(h.state is not RegionState.OK for h in evaluated) or (failed_checks and not listed.is_whole)
     return ExitCode.CHECK_FAILED if is_troubled else ExitCode.OK
 
 
 async def _read_cluster(options: Any) -> Cluster:
     async with run_session(options, "the regions were listed") as session:
         if await wait_until_observed(session, OBSERVE_TIMEOUT_S):
-            await wait_until_judged(session)
+            await wait_until_evaluated(session)
         check_answered(session.view())
         await session.sources.regions.emit_list()
         cluster = session.view().cluster

@@ -1,4 +1,4 @@
-"""The commands `replay` and `record`: show or judge a flight record, and list or make flight records."""
+"""The commands `replay` and `record`: show or evaluate a flight record, and list or make flight records."""
 
 from __future__ import annotations
 
@@ -76,11 +76,11 @@ def replay(
     \b
     Examples:
       chaos-console replay session.jsonl --reveal             on the screen
-      chaos-console replay session.jsonl --json               its incidents, judged anew
+      chaos-console replay session.jsonl --json               its incidents, evaluated anew
       chaos-console replay session.jsonl --record out.cast    a tape for `asciinema play`
     """
     from console.reports.incident_report import find_vantage
-    from console.session.replay.judge import ALL_VANTAGES, build_report
+    from console.session.replay.json_report import ALL_VANTAGES, build_report
 
     hidden = [v.strip() for v in without.split(",") if v.strip()]
     unknown = [v for v in hidden if v not in ALL_VANTAGES]
@@ -91,8 +91,8 @@ def replay(
     record = _read_record(file)
     if as_json:
         with show_progress("judging the record", record.duration) as passed:
-            judged = build_report(record, blind=blind, without=hidden, reveal=reveal, passed=passed)
-        emit_json(judged)
+            evaluated = build_report(record, blind=blind, without=hidden, reveal=reveal, passed=passed)
+        emit_json(evaluated)
         return ExitCode.OK
     if hidden:
         record.observations = [o for o in record.observations if find_vantage(o) not in hidden]

@@ -9,7 +9,7 @@ import click
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.model.component import Role
-from console.model.component_health import Condition, judge_components
+from console.model.component_health import Condition, evaluate_components
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 
@@ -72,8 +72,8 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
         stores = await lab.pd_queries.read_store_labels()
         if not complete and not stores:
             raise build_unobserved_failure(session)
-        members = judge_components(cluster, Role.PD)
-        lost = [h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST]
+        members = evaluate_components(cluster, Role.PD)
+        lost = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
         shortage = await lab.pd_queries.find_replica_shortage()
         placement = await lab.pd_queries.read_placement()
         return ClusterRedundancy(

@@ -19,7 +19,13 @@ from console.model.component import (
     Role,
     natural_sort_key,
 )
-from console.model.component_health import ComponentHealth, Condition, judge_components, judge_member, judge_store
+from console.model.component_health import (
+    ComponentHealth,
+    Condition,
+    evaluate_components,
+    evaluate_member,
+    evaluate_store,
+)
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
@@ -38,7 +44,7 @@ from .common import (
     print_table,
     run_async,
     run_session,
-    wait_until_judged,
+    wait_until_evaluated,
     wait_until_observed,
 )
 
@@ -98,7 +104,7 @@ async def _observe_cluster(options: Any, least_s: float, timeout_s: float, workl
         await asyncio.sleep(least_s)
         deadline = time.monotonic() + timeout_s
         if complete := await wait_until_observed(session, timeout_s):
-            await wait_until_judged(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
+            await wait_until_evaluated(session, min(MAX_JUDGING_S, deadline - time.monotonic()))
         await session.wait_until(lambda: _has_heard_of_hosts(session), ENGINE_WAIT_S)
         if workload:  # a client may print a line every ten seconds, and a rate needs two lines
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 30.0)
@@ -177,7 +183,7 @@ def _describe_plain_servers(view: View) -> dict[str, dict[str, Any]]:
             **_describe_health(health),
         }
         for role in PLAIN_ROLES
-        for health in judge_components(view.cluster, role)
+        for health in evaluate_components(view.cluster, role)
     }
 
 
@@ -187,7 +193,7 @@ def _describe_member(view: View, name: str) -> dict[str, Any]:
     return {
         **_describe_instance(view, name),
         "answers": ping.reach.value if ping else None,
-        **_describe_health(judge_member(view.cluster, name)),
+        **_describe_health(evaluate_member(view.cluster, name)),
         "term": member.term,
         "leader": name == view.cluster.leader,
     }
@@ -202,7 +208,7 @@ def _describe_store(view: View, name: str) -> dict[str, Any]:
         "probe": view.cluster.get_port_probe(name).reach.value,
         "pd": pd.state if pd else None,
         "engine": pd.engine or None if pd else None,
-        **_describe_health(judge_store(view.cluster, name)),
+        **_describe_health(evaluate_store(view.cluster, name)),
         "heartbeat_age_s": round(max(0.0, view.cluster.t - pd.beat_at), 1) if pd and pd.beat_at is not None else None,
         "leaders": pd.leaders if pd else None,
         "regions": pd.regions if pd else None,

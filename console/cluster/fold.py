@@ -126,7 +126,7 @@ def _continue_check(before: CheckState, state: CheckState) -> CheckState:
     return replace(
         state,
         ticks=(*before.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
-        was_stale=before.was_stale or (state.stale_reads and before.judgement.verdict is not Verdict.VIOLATED),
+        was_stale=before.was_stale or (state.stale_reads and before.analysis.verdict is not Verdict.VIOLATED),
         recorded=recorded,
     )
 

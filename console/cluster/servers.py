@@ -23,7 +23,7 @@ from console.model.cluster import (
     Workload,
 )
 from console.model.component import Role
-from console.model.component_health import Condition, is_load_running, judge_components
+from console.model.component_health import Condition, evaluate_components, is_load_running
 from console.model.consistency import CheckPhase, CheckState
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.tikv.address import name_by_address
@@ -161,7 +161,7 @@ def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Inter
 
     A lost one serves nothing.
     """
-    live = [h.name for h in judge_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
+    live = [h.name for h in evaluate_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
     known = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
     counted = [m for m in known if m is not None and _is_current(m, t, "sql_n")]
     load = cluster.workload
@@ -193,7 +193,7 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
 
 def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
     """Return the metrics of the stores that can serve at this moment, each with its rates."""
-    lost = {h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST}
+    lost = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
     known = (s.metrics for s in cluster.stores.values() if s.name not in lost)
     return [metrics for metrics in known if metrics is not None and _is_current(metrics, t)]
 

@@ -17,7 +17,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
+from console.model.consistency import Analysis, Ending, Model, Operation, Verdict
 from console.model.text import clean_line, join_words, pluralize
 
 from .search import NO_VALUE, OutOfBudgetError, StepBudget, find_effect, search_contradiction
@@ -58,8 +58,8 @@ def check_history(
     budget: int = DEFAULT_BUDGET,
     word_moments: MomentWording = word_seconds,
     may_overdraw: bool = False,
-) -> Judgement:
-    """Judge each key by itself; a violation on any key wins. Values of registers and elements must be hashable.
+) -> Analysis:
+    """Evaluate each key by itself; a violation on any key wins. Values of registers and elements must be hashable.
 
     A history may mix registers and sets: `model` is that of a key whose operations do not tell.
     """
@@ -86,18 +86,18 @@ def check_history(
             if violation:
                 evidence = {id(each): each for each in (*violation.context, *violation.conflicting, violation.culprit)}
                 reason = _describe_violation(violation, word_moments)
-                return Judgement(
+                return Analysis(
                     Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked, unknown
                 )
             budget -= share - max(steps.steps, 0)
     if undecided:
         reason = f"The search ran out of steps on {pluralize(len(undecided), 'key')}; unique values need no search."
-        return Judgement(Verdict.UNKNOWN, reason, (), checked, unknown)
+        return Analysis(Verdict.UNKNOWN, reason, (), checked, unknown)
     if not checked:
-        return Judgement(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
+        return Analysis(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
     if untested := _describe_untested(by_key.values(), model):
-        return Judgement(Verdict.NOT_TESTED, untested, (), checked, unknown)
-    return Judgement(Verdict.VALID, "", (), checked, unknown)
+        return Analysis(Verdict.NOT_TESTED, untested, (), checked, unknown)
+    return Analysis(Verdict.VALID, "", (), checked, unknown)
 
 
 def _is_set(operations: list[Operation], model: Model) -> bool:

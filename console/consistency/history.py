@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
-from console.model.consistency import Ending, Judgement, Model, Operation, Verdict
+from console.model.consistency import Analysis, Ending, Model, Operation, Verdict
 from console.model.text import clean_line
 
 from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance, word_seconds
@@ -134,7 +134,7 @@ class History:
         if self._has_times and any(later < earlier for earlier, later in pairwise(self._times)):
             self._order_by_time()
 
-    def judge(self, initial: Any = None, *, may_overdraw: bool = False) -> Judgement:
+    def evaluate(self, initial: Any = None, *, may_overdraw: bool = False) -> Analysis:
         """Return the verdict; `locate` tells where the events of its evidence are.
 
         Args:
@@ -143,27 +143,27 @@ class History:
 
         Raises HistoryError if the history only seems violated, because it is of another model.
         """
-        judgement = self._check(self.operations, self._freeze(initial), may_overdraw=may_overdraw)
-        if judgement.verdict is not Verdict.VIOLATED:
-            return judgement
+        analysis = self._check(self.operations, self._freeze(initial), may_overdraw=may_overdraw)
+        if analysis.verdict is not Verdict.VIOLATED:
+            return analysis
         if self._model is Model.BANK:
             hint = self._suggest_overdraft()
         else:
             self._refuse_other_model()
-            hint = self._suggest_initial(judgement) if initial is None else None
-        return replace(judgement, reason=f"{judgement.reason} {hint}") if hint else judgement
+            hint = self._suggest_initial(analysis) if initial is None else None
+        return replace(analysis, reason=f"{analysis.reason} {hint}") if hint else analysis
 
     def _check(
         self, operations: list[Operation], initial: Any, budget: int = DEFAULT_BUDGET, *, may_overdraw: bool = False
-    ) -> Judgement:
-        """Judge operations. An initial value is a write to each register that ends before the first event."""
+    ) -> Analysis:
+        """Evaluate operations. An initial value is a write to each register that ends before the first event."""
         starts = []
         if initial is not None:
             keys = {each.key for each in operations} - {each.key for each in operations if each.function == "add"}
             starts = [Operation("", "write", initial, Ending.DONE, START_MOMENT, START_MOMENT, key) for key in keys]
-        judgement = check_history([*operations, *starts], self._model, budget, self._word_moments, may_overdraw)
-        evidence = tuple(each for each in judgement.evidence if each.began != START_MOMENT)
-        return replace(judgement, evidence=evidence, checked=judgement.checked - len(starts))
+        analysis = check_history([*operations, *starts], self._model, budget, self._word_moments, may_overdraw)
+        evidence = tuple(each for each in analysis.evidence if each.began != START_MOMENT)
+        return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
 
     def _refuse_other_model(self) -> None:
         misfit = self._misfit or self._find_unnamed_write() or find_shape_misfit(self.operations)
@@ -189,21 +189,21 @@ class History:
             return None
         return "If this bank allows that, say so with --negative-balances."
 
-    def _suggest_initial(self, judgement: Judgement) -> str | None:
+    def _suggest_initial(self, analysis: Analysis) -> str | None:
         """Return the option by which a first value would explain the violation.
 
         Raises HistoryError if the history itself shows that the register did not begin empty.
         """
-        of_key = [each for each in self.operations if each.key == judgement.evidence[0].key]
+        of_key = [each for each in self.operations if each.key == analysis.evidence[0].key]
         if self._model is Model.SET or any(each.function == "add" for each in of_key):
             return None
-        for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(judgement.evidence)]):
+        for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(analysis.evidence)]):
             if value is None or self._check(of_key, value, HINT_BUDGET).verdict in _UNEXPLAINED:
                 continue
             shown = clean_line(json.dumps(value), MAX_SHOWN_LENGTH)
             option = f"--initial {shlex.quote(shown)}"
             if was_there_before(value, self.operations):
-                place = self.name_place(judgement.evidence[-1].began)
+                place = self.name_place(analysis.evidence[-1].began)
                 raise HistoryError(f"{place}: the register holds {shown} before any write; say so with {option}")
             return f"If the register held {shown} at first, say so with {option}."
         return None

@@ -113,10 +113,10 @@ class CheckProcess:
         except ClusterReplacedError:
             self._report()
             self._recorder = None
-            judgement = self._state.judgement
-            if judgement.verdict is not Verdict.VIOLATED:  # no answer of another cluster is in the history
-                judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason="its cluster is gone")
-            self._state = replace(self._state, judgement=judgement)
+            analysis = self._state.analysis
+            if analysis.verdict is not Verdict.VIOLATED:  # no answer of another cluster is in the history
+                analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="its cluster is gone")
+            self._state = replace(self._state, analysis=analysis)
 
     async def _record(self) -> None:
         order = self._order
@@ -143,10 +143,10 @@ class CheckProcess:
             unread = await recorder.read_all(FINAL_READ_TIMEOUT_S)
             self._report()
         self._recorder = None
-        judgement = self._state.judgement
-        if unread and judgement.verdict is Verdict.VALID:
+        analysis = self._state.analysis
+        if unread and analysis.verdict is Verdict.VALID:
             reason = f"{pluralize(unread, 'key')} could not be read at the end"
-            self._state = replace(self._state, judgement=replace(judgement, verdict=Verdict.NOT_TESTED, reason=reason))
+            self._state = replace(self._state, analysis=replace(analysis, verdict=Verdict.NOT_TESTED, reason=reason))
         if self._concludes:
             results = await self._oracles.conclude()
             await self._keys.cluster.refute()  # they read from PD without a proof
@@ -203,11 +203,11 @@ class CheckProcess:
         except KeysRemainError as error:
             self._note_trouble(str(error))
             is_removed = False
-        judgement = self._state.judgement
+        analysis = self._state.analysis
         result = (
             {}
             if order.only_removes
-            else {"verdict": judgement.verdict, "said": judgement.reason, "checked": judgement.checked}
+            else {"verdict": analysis.verdict, "said": analysis.reason, "checked": analysis.checked}
         )
         await audit.append(
             self._db,
@@ -229,14 +229,14 @@ class CheckProcess:
         state = replace(self._state, ticks=(), unled=self._keys.unled)
         recorder = self._recorder
         if recorder is not None:
-            judgement = recorder.judge()
-            if judgement.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):
-                judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason=unmet)
-            is_new = judgement.verdict is Verdict.VIOLATED and state.violated_at is None
+            analysis = recorder.evaluate()
+            if analysis.verdict is Verdict.VALID and (unmet := self._coverage.describe_unmet()):
+                analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason=unmet)
+            is_new = analysis.verdict is Verdict.VIOLATED and state.violated_at is None
             state = replace(
                 state,
-                judgement=judgement,
-                violated_at=max(op.ended for op in judgement.evidence) if is_new else state.violated_at,
+                analysis=analysis,
+                violated_at=max(op.ended for op in analysis.evidence) if is_new else state.violated_at,
                 not_done=recorder.endings[Ending.NOT_DONE],
                 longest_gap_s=round(recorder.longest_gap_s, 2),
                 ticks=(recorder.take_tick(),),

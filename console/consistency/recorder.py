@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from console.faults.lab import read_loop_time
 from console.model import consistency
-from console.model.consistency import CLIENTS, CheckTick, Ending, Judgement, Model, Operation, Verdict
+from console.model.consistency import CLIENTS, Analysis, CheckTick, Ending, Model, Operation, Verdict
 from console.tikv.raw_client import RawResult
 
 from .checker import check_history
@@ -127,8 +127,8 @@ class Recorder:
         self._key_numbers = itertools.count(1)
         self._waiting: dict[int, tuple[_Key, Operation]] = {}  # by client
         self._changed: dict[_Key, None] = {}
-        self._undecided: dict[_Key, Judgement] = {}
-        self._violation: Judgement | None = None
+        self._undecided: dict[_Key, Analysis] = {}
+        self._violation: Analysis | None = None
         self._recent: list[Operation] = []
         self._ticked_at = now()
         self._is_stopping = False
@@ -168,22 +168,22 @@ class Recorder:
             await asyncio.sleep(RETRY_S)
         return len(left) if is_bank_read else len(left) + 1
 
-    def judge(self) -> Judgement:
+    def evaluate(self) -> Analysis:
         """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
         for key in self._changed if self._violation is None else ():
             waiting = (op for its_key, op in self._waiting.values() if its_key is key and op.function != "read")
-            judgement = check_history([*key.operations, *waiting], key.model)
+            analysis = check_history([*key.operations, *waiting], key.model)
             self._undecided.pop(key, None)
-            if judgement.verdict is Verdict.UNKNOWN:
-                self._undecided[key] = judgement
-            elif judgement.verdict is Verdict.VIOLATED:
-                self._violation = judgement
+            if analysis.verdict is Verdict.UNKNOWN:
+                self._undecided[key] = analysis
+            elif analysis.verdict is Verdict.VIOLATED:
+                self._violation = analysis
                 break
         self._changed.clear()
         reads = (op for op in self._accounts.operations if op.function == "read" and op.ending is Ending.DONE)
         self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
         checked = self.endings[Ending.DONE]
-        plain = Judgement(Verdict.VALID) if checked else Judgement(reason="no operation was done")
+        plain = Analysis(Verdict.VALID) if checked else Analysis(reason="no operation was done")
         worst = self._violation or next(iter(self._undecided.values()), plain)
         return replace(worst, checked=checked, unknown=self.endings[Ending.UNKNOWN])
 

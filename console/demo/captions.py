@@ -81,9 +81,9 @@ def summarize_demo(outcome: FaultOutcome, check: CheckState | None) -> str:
 def _describe_data(check: CheckState | None) -> str:
     if check is None:
         return "the data was not checked"
-    if check.judgement.verdict is Verdict.VALID:
+    if check.analysis.verdict is Verdict.VALID:
         return "the check found no lost or wrong data"
-    if check.judgement.verdict is not Verdict.VIOLATED:
+    if check.analysis.verdict is not Verdict.VIOLATED:
         return "the check has no verdict"
     if check.was_stale:
         return "the check caught the stale reads that it had asked for"

@@ -46,8 +46,8 @@ class CheckChapters:
         """Start the check; returns an exit code if it is refused."""
         if refusal := await self._ensure_running():
             return refusal
-        await self._stage.wait_until(lambda: self._state.judgement.checked > 0, FIRST_COUNTS_TIMEOUT_S)
-        self._stage.print_line(format_counts(self._state.judgement))
+        await self._stage.wait_until(lambda: self._state.analysis.checked > 0, FIRST_COUNTS_TIMEOUT_S)
+        self._stage.print_line(format_counts(self._state.analysis))
         await self._stage.wait_for_presenter(part)
         return None
 
@@ -57,15 +57,15 @@ class CheckChapters:
             return refusal
         began = self._session.now()
         await self._stage.wait_until(lambda: self.is_violated() or self._are_all_writing(began), WRITES_TIMEOUT_S)
-        judgement = self._state.judge_window(began, self._session.now())
-        if judgement.verdict is Verdict.VIOLATED:
-            self.summary = judgement.reason
-        elif judgement.verdict is Verdict.VALID:
+        analysis = self._state.evaluate_window(began, self._session.now())
+        if analysis.verdict is Verdict.VIOLATED:
+            self.summary = analysis.reason
+        elif analysis.verdict is Verdict.VALID:
             stall = f"The check's own writes waited up to {self._state.longest_gap_s:.0f} s"
             self.summary = f"{stall}{'' if self._are_all_writing(began) else ' so far'}, and nothing was lost."
-            self._stage.print_line(f"{self.summary} {format_counts(judgement)}")
+            self._stage.print_line(f"{self.summary} {format_counts(analysis)}")
         else:
-            self.summary = f"The check has no verdict: {judgement.reason}."
+            self.summary = f"The check has no verdict: {analysis.reason}."
             self._stage.print_line(self.summary)
         self._stage.show_caption(self.summary)
         await self._stage.wait_for_presenter(part)
@@ -85,7 +85,7 @@ class CheckChapters:
             caught = f"The check caught a stale read after {self._session.now() - began:.1f} s."
             self.summary = f"{self.summary} {caught}".strip()
             self._stage.show_caption(caught)
-            self._stage.print_line(f"caught: {self._state.judgement.reason}")
+            self._stage.print_line(f"caught: {self._state.analysis.reason}")
         else:
             self._note_deviation(f"no stale read was caught within {VIOLATION_TIMEOUT_S:.0f} s")
         await self._stage.wait_for_presenter(part)
@@ -99,7 +99,7 @@ class CheckChapters:
             if state.trouble:
                 self._note_deviation(f"the check: {state.trouble}")
             if self.is_violated() and not state.was_stale:
-                self._note_deviation(f"the check found a violation: {state.judgement.reason}")
+                self._note_deviation(f"the check found a violation: {state.analysis.reason}")
 
     async def _ensure_running(self) -> ExitCode | None:
         if refusal := await self._start_unless_running():
@@ -123,7 +123,7 @@ class CheckChapters:
 
     def is_violated(self) -> bool:
         """Return whether the latest check has found a violation."""
-        return self._state.judgement.verdict is Verdict.VIOLATED
+        return self._state.analysis.verdict is Verdict.VIOLATED
 
     def _are_all_writing(self, since: float) -> bool:
         ticks = [tick for tick in self._state.ticks[-WRITING_TICKS:] if tick.began > since]

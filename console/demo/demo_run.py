@@ -101,12 +101,12 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
     return tuple(sorted(samples, key=lambda sample: sample.t))
 
 
-def _judge_criteria(
+def _evaluate_criteria(
     ended: DemoEnd, samples: Sequence[Sample], detection_s: float | None, recovery_s: float | None
 ) -> tuple[CriterionVerdict, ...]:
     measured = RunMeasures(samples, detection_s, recovery_s, incidents=0, affected=0)
     wanted = (f"detection < {ended.detect_s:g} s", RECOVERY_CRITERION)
-    return tuple(parse_criterion(text).judge(measured) for text in wanted)
+    return tuple(parse_criterion(text).evaluate(measured) for text in wanted)
 
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
@@ -125,7 +125,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         else max(0.0, timer.recovered - timer.reverted)
     )
     samples = _build_samples(view, timer)
-    verdicts = _judge_criteria(ended, samples, detection_s, recovery_s) if timer is not None else ()
+    verdicts = _evaluate_criteria(ended, samples, detection_s, recovery_s) if timer is not None else ()
     unmet = [f"{v.criterion} did not hold" for v in verdicts if not v.passed]
     failures = [*ended.deviations, *unmet] or ([f"it ended with code {ended.code}"] if ended.code else [])
     record = components.recording.path if components.recording else None

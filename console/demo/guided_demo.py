@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 from console.cluster.own_load import has_client, is_serving_load
 from console.model.cluster import name_vantage
 from console.model.cluster_level import Level, count_well
-from console.model.cluster_status import build_cluster_status, judge_shown_regions
+from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.diagnosis import DiagnosisRun, format_confidence
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
@@ -278,7 +278,7 @@ class GuidedDemo:
         began = session.now()
 
         def count_leaderless() -> int:
-            return sum(health.leader is None for health in judge_shown_regions(session.view()))
+            return sum(health.leader is None for health in evaluate_shown_regions(session.view()))
 
         if not await stage.wait_until(lambda: (session.view().cluster.region_list.at or 0.0) >= began, LIST_TIMEOUT_S):
             stage.print_line("PD has not listed its regions")
@@ -427,7 +427,7 @@ class GuidedDemo:
         view = self._session.view()
         status = build_cluster_status(view)
         words = {name: f"{each.word} {each.detail}".strip() for name, each in status.unhealthy_components.items()}
-        healths = (health for role in SERVER_ROLES for health in judge_components(view.cluster, role))
+        healths = (health for role in SERVER_ROLES for health in evaluate_components(view.cluster, role))
         words |= {health.name: health.why for health in healths if not health.well}
         return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.words
 

@@ -37,7 +37,7 @@ MAX_DETECTOR_WAIT_S = 200.0
 # bursts, and each run checks all processes.
 MAX_UNTHROTTLED = 32
 DELAY_PER_PROCESS_S = 0.001
-JUDGED_STORES_PER_S = 250  # in a larger cluster while it is calm; otherwise so many at each tick
+EVALUATED_STORES_PER_S = 250  # in a larger cluster while it is calm; otherwise so many at each tick
 NO_NEWS_FACTOR = 7  # times as long while every probe is answered and no other news of a store arrives
 MAX_PAUSE_S = (
     1.0  # a session always has observations in this time, because the console's own tick comes four times a second
@@ -146,7 +146,7 @@ class Detection:
         self._fold_observation(seen)
         if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
             self._ledger.clear_component(obs.data)
-        if obs.kind in ("event", LAST_WORDS_KIND):  # a death is judged at once in a cluster of any size
+        if obs.kind in ("event", LAST_WORDS_KIND):  # a death is evaluated at once in a cluster of any size
             self._last_full_run_t = -math.inf
         self._has_news = self._has_news or is_urgent(obs)
         self._has_store_news = self._has_store_news or _is_store_news(obs)
@@ -204,7 +204,7 @@ class Detection:
 
     def _choose_detectors(self) -> list[Detector]:
         """Return the detectors of this run. In a large cluster, those that look at every store run less often."""
-        calm_s = len(self.cluster.stores) / JUDGED_STORES_PER_S
+        calm_s = len(self.cluster.stores) / EVALUATED_STORES_PER_S
         if self._ledger.active:
             factor = TICK_S
         elif self._has_store_news:

@@ -19,7 +19,7 @@ from console.model.incident import Finding, Incident, Vantage
 from console.tikv.names import guess_role
 
 from .cause import SHORT_S, Cause, Episode, Identity
-from .fusion_rules import Ruling, judge_episode
+from .fusion_rules import Ruling, evaluate_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
@@ -261,7 +261,7 @@ def _can_found(episode: Episode) -> bool:
 
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Ruling, Cause | None]:
     """Return the cause that explains an episode best, with its ruling."""
-    rulings = {cause: judge_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
+    rulings = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
     candidates = [cause for cause, ruling in rulings.items() if ruling is not Ruling.SPLIT]
     if not candidates:
         return Ruling.SPLIT, None

@@ -159,7 +159,7 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Ruling | None], ...] = (
 )
 
 
-def judge_episode(episode: Episode, cause: Cause, t: float) -> Ruling:
+def evaluate_episode(episode: Episode, cause: Cause, t: float) -> Ruling:
     """Return how an episode belongs to a cause at time `t`."""
     return next((ruling for rule in FUSION_RULES if (ruling := rule(episode, cause, t))), Ruling.SPLIT)
 

@@ -32,20 +32,20 @@ class Detector(Protocol):
 
 
 class Samples:
-    """Tells a detector which samples it has not judged yet."""
+    """Tells a detector which samples it has not evaluated yet."""
 
     def __init__(self) -> None:
-        self._judged_at: dict[object, float] = {}
+        self._evaluated_at: dict[object, float] = {}
 
     def take(self, key: object, at: float) -> bool:
-        """Return whether the sample of time `at` is new for this key, and note that it is judged."""
-        is_new = at > self._judged_at.get(key, -math.inf)
+        """Return whether the sample of time `at` is new for this key, and note that it is evaluated."""
+        is_new = at > self._evaluated_at.get(key, -math.inf)
         if is_new:
-            self._judged_at[key] = at
+            self._evaluated_at[key] = at
         return is_new
 
     def take_scrapes(self, cluster: Cluster) -> list[tuple[str, StoreMetrics]]:
-        """Return each store whose metrics are new, with those metrics, and note that they are judged."""
+        """Return each store whose metrics are new, with those metrics, and note that they are evaluated."""
         scrapes = [(name, store.metrics) for name, store in cluster.stores.items() if store.metrics]
         return [(name, metrics) for name, metrics in scrapes if self.take(name, metrics.at)]
 
@@ -67,7 +67,7 @@ class Ledger:
         self._changed: list[Finding] = []
 
     def begin_tick(self, cluster: Cluster) -> None:
-        """Judge the noise of this moment, before the detectors run."""
+        """Evaluate the noise of this moment, before the detectors run."""
         self._t = cluster.t
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun

@@ -1,4 +1,4 @@
-"""The one judgement of noise: how far a signal of a component can be trusted at this moment, and why."""
+"""The one evaluation of noise: how far a signal of a component can be trusted at this moment, and why."""
 
 from __future__ import annotations
 

@@ -134,7 +134,7 @@ def diagnose(
         commands=tuple(
             dict.fromkeys(c for name in names[:MAX_NAMED] for c in fill_commands(repair, find_component(name, cluster)))
         ),
-        severity=_judge_severity(best, incident, cluster, stats, signature.severity),
+        severity=_evaluate_severity(best, incident, cluster, stats, signature.severity),
         risks=signature.risks,
         affected=incident.components,
         onset=incident.began if known_start is None else known_start,
@@ -145,7 +145,7 @@ def diagnose(
     )
 
 
-def _judge_severity(best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, usual: str) -> str:
+def _evaluate_severity(best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, usual: str) -> str:
     """Return the severity by what clients and data suffer.
 
     Args:

@@ -18,7 +18,7 @@ from .rules import SURE_CONFIDENCE, rank_hypotheses
 
 
 @dataclass(frozen=True, slots=True)
-class JudgedIncident:
+class DiagnosedIncident:
     """An incident with the rules' present diagnosis."""
 
     incident: Incident
@@ -29,39 +29,39 @@ class JudgedIncident:
 CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
 
 
-def rank_incident(judged: JudgedIncident) -> tuple[bool, bool, bool, bool, int, float]:
+def rank_incident(diagnosed: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
     """Return a sort key by gravity: open, sure, its cause lasts, felt by clients, severity, confidence."""
-    incident = judged.incident
-    diagnosis = judged.diagnosis
+    incident = diagnosed.incident
+    diagnosis = diagnosed.diagnosis
     felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
     return incident.ended is None, incident.sure, incident.cause_ended is None, felt, grave, diagnosis.confidence
 
 
-def can_displace(judged: JudgedIncident, shown: JudgedIncident | None) -> bool:
+def can_displace(diagnosed: DiagnosedIncident, shown: DiagnosedIncident | None) -> bool:
     """Return whether the diagnosis of an incident may take the place of the one that is shown.
 
     A suspicion waits until a firm incident has ended, and even then it needs a name.
     """
-    if shown is None or not _is_suspicion(judged) or _is_suspicion(shown):
+    if shown is None or not _is_suspicion(diagnosed) or _is_suspicion(shown):
         return True
-    return shown.incident.ended is not None and judged.diagnosis.fault != FaultWord.UNKNOWN
+    return shown.incident.ended is not None and diagnosed.diagnosis.fault != FaultWord.UNKNOWN
 
 
-def _is_suspicion(judged: JudgedIncident) -> bool:
+def _is_suspicion(diagnosed: DiagnosedIncident) -> bool:
     """Return whether an incident is not sure, or has neither a name nor any harm."""
-    diagnosis = judged.diagnosis
-    return not judged.incident.sure or (diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info")
+    diagnosis = diagnosed.diagnosis
+    return not diagnosed.incident.sure or (diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info")
 
 
 class DiagnosisPipeline:
-    """Feed it observations; read `cluster` and `judged`. Incidents are diagnosed again while they change."""
+    """Feed it observations; read `cluster` and `diagnosed`. Incidents are diagnosed again while they change."""
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)
-        self._judged: dict[str, JudgedIncident] = {}
-        self._open_incidents = 0  # of the judged ones
-        self._judged_at = self._all_judged_at = -1.0
+        self._diagnosed: dict[str, DiagnosedIncident] = {}
+        self._open_incidents = 0  # of the evaluated ones
+        self._evaluated_at = self._all_evaluated_at = -1.0
         self._known_starts: dict[str, float] = {}
         self._last_counts: tuple[object, ...] = ()
 
@@ -71,58 +71,58 @@ class DiagnosisPipeline:
         return self.detection.cluster
 
     @property
-    def judged(self) -> tuple[JudgedIncident, ...]:
+    def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
         """All incidents with their diagnoses, oldest first."""
-        return tuple(self._judged.values())
+        return tuple(self._diagnosed.values())
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
         changed = self.detection.feed(obs)
-        return self._judge_incidents(changed)
+        return self._evaluate_incidents(changed)
 
     def advance(self, t: float) -> bool:
         """Let time pass to `t`; return whether an incident or its diagnosis changed."""
         changed = self.detection.advance(t)
-        return self._judge_incidents(changed)
+        return self._evaluate_incidents(changed)
 
     def set_known_start(self, incident: str, t: float) -> None:
         """Tell when an incident began that was there before the session; `t` is negative then."""
         self._known_starts[incident] = t
-        self._judge_incidents(changed=True)
+        self._evaluate_incidents(changed=True)
 
-    def _judge_incidents(self, changed: bool) -> bool:
+    def _evaluate_incidents(self, changed: bool) -> bool:
         open_ones = self._open_incidents
         # The figures of an open incident are those of the newest interval and the newest reads, as in the header.
         counts = (self.cluster.workload.last_summary, *self.cluster.reads.rounds[-1:])
-        is_due = self.cluster.t - self._judged_at >= 1.0 or counts != self._last_counts
+        is_due = self.cluster.t - self._evaluated_at >= 1.0 or counts != self._last_counts
         if not changed and not (open_ones and is_due):
             return False
-        self._judged_at = self.cluster.t
+        self._evaluated_at = self.cluster.t
         self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
-        merged = [i for i in self._judged if i not in present]  # incidents that became part of another one
+        merged = [i for i in self._diagnosed if i not in present]  # incidents that became part of another one
         for gone in merged:
-            del self._judged[gone]
+            del self._diagnosed[gone]
         touched = bool(merged)
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
-        everyone = self.cluster.t - self._all_judged_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
-        self._all_judged_at = self.cluster.t if everyone else self._all_judged_at
+        everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
+        self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
         felt = [incident for incident in self.detection.incidents if _is_felt(incident)]
         for incident in self.detection.incidents:
-            previous = self._judged.get(incident.id)
+            previous = self._diagnosed.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
             hypotheses = self._rank_hypotheses(incident, previous)
             start = self._known_starts.get(incident.id)
             is_elsewhere = not _is_felt(incident) and any(_is_felt_during(other, incident) for other in felt)
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
-            judged = JudgedIncident(incident, diagnosis, is_elsewhere)
-            touched = touched or judged != previous
-            self._judged[incident.id] = judged
-        self._open_incidents = sum(j.incident.ended is None for j in self._judged.values())
+            diagnosed = DiagnosedIncident(incident, diagnosis, is_elsewhere)
+            touched = touched or diagnosed != previous
+            self._diagnosed[incident.id] = diagnosed
+        self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed.values())
         return touched
 
-    def _rank_hypotheses(self, incident: Incident, previous: JudgedIncident | None) -> tuple[Hypothesis, ...]:
+    def _rank_hypotheses(self, incident: Incident, previous: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank the explanations anew.
 
         An inferred name stays once it is sure, or once its cause is over and no signal has more to say about it: what

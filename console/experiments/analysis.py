@@ -1,4 +1,4 @@
-"""Judges a run: its criteria and gates, the components that deviated, its status with the reason, and advice."""
+"""Evaluates a run: its criteria and gates, the components that deviated, its status with the reason, and advice."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.model.experiment import CriterionVerdict, Experiment, GateResult, R
 from console.model.vocabulary import format_answer_word
 
 from . import criteria
-from .gates import RunEnding, find_blast_radius, judge_all_gates
+from .gates import RunEnding, evaluate_all_gates, find_blast_radius
 from .hardening import list_advice
 from .outage import describe_outage, summarize_outage
 from .run_conditions import describe_blindness
@@ -52,15 +52,15 @@ class RunSetting:
     record: str = ""
 
 
-def judge_run(state: RunState, setting: RunSetting) -> Run:
+def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     """Build the result of a run from its final state."""
     experiment = state.experiment
     intended, deviated = find_blast_radius(state)
     unintended = tuple(c for c in deviated if c not in intended)
     detection, recovery, verdicts = measure_run(state)
     ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
-    gates = judge_all_gates(state, verdicts, ending)
-    status, why = _judge_status(state, verdicts, gates)
+    gates = evaluate_all_gates(state, verdicts, ending)
+    status, why = _evaluate_status(state, verdicts, gates)
     outage_s, outage = summarize_outage(state.fault_samples)
     return Run(
         id=setting.id,
@@ -102,13 +102,13 @@ def judge_run(state: RunState, setting: RunSetting) -> Run:
         how=setting.how,
         effects=state.effects,
         manual_steps=tuple(list_manual_steps(experiment)) if state.began is not None else (),
-        check=state.judge_check(),
+        check=state.evaluate_check(),
         crashes=state.crashes,
     )
 
 
 def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[CriterionVerdict, ...]]:
-    """Return the seconds to detection and to recovery, and every criterion judged on the samples so far."""
+    """Return the seconds to detection and to recovery, and every criterion evaluated on the samples so far."""
     incidents = list(state.incidents.values())
     seen = [at for i in incidents for at in i.find_detection_times().values()]
     detection = max(0.0, min(seen) - state.began) if seen and state.began is not None else None
@@ -129,9 +129,9 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         state.effects,
         state.revert_began,
         _measure_store_fault(state),
-        state.judge_check(),
+        state.evaluate_check(),
     )
-    return detection, recovery, tuple(criteria.parse_criterion(c).judge(measures) for c in state.experiment.criteria)
+    return detection, recovery, tuple(criteria.parse_criterion(c).evaluate(measures) for c in state.experiment.criteria)
 
 
 def _measure_store_fault(state: RunState) -> float | None:
@@ -176,11 +176,11 @@ def _find_refusal_code(state: RunState) -> str:
     return "NOT_STEADY" if state.steady_before is False else ""
 
 
-def _judge_status(
+def _evaluate_status(
     state: RunState, verdicts: Sequence[CriterionVerdict], gates: Sequence[GateResult]
 ) -> tuple[Status, str]:
-    if state.check is not None and state.check.judgement.verdict is Verdict.VIOLATED:  # however the run has ended
-        return Status.REJECTED, f"consistency was violated: {state.check.judgement.reason.removesuffix('.')}"
+    if state.check is not None and state.check.analysis.verdict is Verdict.VIOLATED:  # however the run has ended
+        return Status.REJECTED, f"consistency was violated: {state.check.analysis.reason.removesuffix('.')}"
     if state.crashes:
         return Status.REJECTED, f"the server {state.crashes[0].summary}"
     oracle_verdicts = [v for v in verdicts if criteria.list_oracles([v.criterion])]
@@ -224,8 +224,8 @@ def _describe_confirmation(state: RunState) -> str:
         return "every criterion held, and the system came back to its steady state"
     dry = state.experiment.runtime.dry
     why = f"a dry run ({dry})" if dry else "its method changes nothing"
-    unjudged = "; no criterion was judged" if state.experiment.criteria else ""
-    return f"the hypothesis held, and nothing was injected: {why}{unjudged}"
+    unevaluated = "; no criterion was judged" if state.experiment.criteria else ""
+    return f"the hypothesis held, and nothing was injected: {why}{unevaluated}"
 
 
 def _find_stop_reason(state: RunState) -> str:

@@ -1,4 +1,4 @@
-"""Judges measurements: samples by the steady-state limits, and a run by criteria such as `throughput >= 60%`."""
+"""Evaluates measurements: samples by the steady-state limits, and a run by criteria such as `throughput >= 60%`."""
 
 from __future__ import annotations
 
@@ -201,7 +201,7 @@ def _calculate_reached_share(load: MeasuredLoad) -> float | None:
 
 
 def _count_violations(m: RunMeasures) -> float | None:
-    return None if m.check is None else {Verdict.VALID: 0.0, Verdict.VIOLATED: 1.0}.get(m.check.judgement.verdict)
+    return None if m.check is None else {Verdict.VALID: 0.0, Verdict.VIOLATED: 1.0}.get(m.check.analysis.verdict)
 
 
 _HELP_BY_ORACLE = {
@@ -335,7 +335,7 @@ class Criterion:
     def __str__(self) -> str:
         return f"{self.metric} {self.op} {_format_value(self.value, CRITERION_METRICS[self.metric].unit)}"
 
-    def judge(self, measures: RunMeasures) -> CriterionVerdict:
+    def evaluate(self, measures: RunMeasures) -> CriterionVerdict:
         """Return the verdict: passed, failed, or not measured."""
         metric = CRITERION_METRICS[self.metric]
         stalled_s = _find_deciding_stall(measures)

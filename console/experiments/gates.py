@@ -1,7 +1,7 @@
-"""The gates of a run, with one set of functions for the running state and for the final judgement.
+"""The gates of a run, with one set of functions for the running state and for the final evaluation.
 
-A gate that cannot be judged yet is None. At the end (`ending` given), any mandatory gate that has not passed fails the
-run.
+A gate that cannot be evaluated yet is None. At the end (`ending` given), any mandatory gate that has not passed fails
+the run.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from console.model.consistency import Verdict, format_judgement
+from console.model.consistency import Verdict, format_analysis
 from console.model.experiment import CriterionVerdict, GateResult
 from console.model.fault import Outcome
 
 from .run_state import RunState
 
-_GateJudgement = tuple[bool | None, str]
+_GateVerdict = tuple[bool | None, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,24 +28,26 @@ class RunEnding:
     record: str  # the flight record
 
 
-def judge_mandatory_gates(
+def evaluate_mandatory_gates(
     state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding | None = None
 ) -> tuple[GateResult, ...]:
     """Return the five gates that decide whether a run counts."""
     return (
-        GateResult("Rollback Complete", True, *_judge_rollback(state, ending)),
-        GateResult("No Data Corruption", True, *_judge_data(state, ending)),
-        GateResult("Hypothesis Tested", True, *_judge_hypothesis(state, verdicts, ending)),
-        GateResult("Blast Radius Measured", True, *_judge_measurement(state, ending)),
-        GateResult("Safety Observed", True, *_judge_safety(ending)),
+        GateResult("Rollback Complete", True, *_evaluate_rollback(state, ending)),
+        GateResult("No Data Corruption", True, *_evaluate_data(state, ending)),
+        GateResult("Hypothesis Tested", True, *_evaluate_hypothesis(state, verdicts, ending)),
+        GateResult("Blast Radius Measured", True, *_evaluate_measurement(state, ending)),
+        GateResult("Safety Observed", True, *_evaluate_safety(ending)),
     )
 
 
-def judge_all_gates(state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding) -> tuple[GateResult, ...]:
+def evaluate_all_gates(
+    state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding
+) -> tuple[GateResult, ...]:
     """Return all gates at the end of a run: the mandatory ones and those that are for information."""
     experiment = state.experiment
     return (
-        *judge_mandatory_gates(state, verdicts, ending),
+        *evaluate_mandatory_gates(state, verdicts, ending),
         GateResult("Repeatability", False, bool(experiment.source), ending.rerun_command or experiment.source),
         GateResult("Automation Ready", False, True, "headless, with an exit code"),
         GateResult("Monitoring Captured", False, bool(ending.record), ending.record or "no flight record was kept"),
@@ -69,7 +71,7 @@ def describe_blast_radius(state: RunState) -> str:
     return f"intended {', '.join(intended)}; affected {', '.join(deviated) or 'nothing'}"
 
 
-def _judge_rollback(state: RunState, ending: RunEnding | None) -> _GateJudgement:
+def _evaluate_rollback(state: RunState, ending: RunEnding | None) -> _GateVerdict:
     complete = state.rollback is Outcome.COMPLETE
     if ending is not None:
         details = "; ".join(r.detail for r in state.reverts) or "nothing was injected"
@@ -79,18 +81,18 @@ def _judge_rollback(state: RunState, ending: RunEnding | None) -> _GateJudgement
     return None, f"{len(state.injections)} injected, nothing reverted yet" if state.injections else "nothing injected"
 
 
-def _judge_data(state: RunState, ending: RunEnding | None) -> _GateJudgement:
-    passed, message = _judge_canary(state, ending)
-    if (check := state.judge_check()) is None:
+def _evaluate_data(state: RunState, ending: RunEnding | None) -> _GateVerdict:
+    passed, message = _evaluate_canary(state, ending)
+    if (check := state.evaluate_check()) is None:
         return passed, message
-    if check.judgement.verdict is Verdict.VIOLATED:
+    if check.analysis.verdict is Verdict.VIOLATED:
         passed = False
-    elif passed and (check.is_running or check.judgement.verdict is not Verdict.VALID):
+    elif passed and (check.is_running or check.analysis.verdict is not Verdict.VALID):
         passed = None
-    return passed, f"{format_judgement(check.judgement)}; canary: {message}"
+    return passed, f"{format_analysis(check.analysis)}; canary: {message}"
 
 
-def _judge_canary(state: RunState, ending: RunEnding | None) -> _GateJudgement:
+def _evaluate_canary(state: RunState, ending: RunEnding | None) -> _GateVerdict:
     if not state.experiment.canary:
         return True, "not checked: the file or `--no-canary` leaves the canary records out"
     if state.unchecked:
@@ -101,9 +103,9 @@ def _judge_canary(state: RunState, ending: RunEnding | None) -> _GateJudgement:
     return state.canary[0], "records are written, to be read back at the end" if written else state.canary[1]
 
 
-def _judge_hypothesis(
+def _evaluate_hypothesis(
     state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding | None
-) -> _GateJudgement:
+) -> _GateVerdict:
     held = sum(v.passed is True for v in verdicts)
     if ending is not None:
         counted = f"{held} of {len(verdicts)} criteria held" if verdicts else "judged on steady state alone"
@@ -114,7 +116,7 @@ def _judge_hypothesis(
     return None, f"{held} of {len(verdicts)} criteria hold so far" if verdicts else "judged on steady state alone"
 
 
-def _judge_measurement(state: RunState, ending: RunEnding | None) -> _GateJudgement:
+def _evaluate_measurement(state: RunState, ending: RunEnding | None) -> _GateVerdict:
     if ending is not None:
         if state.began is None:
             # A method that changes nothing has nothing to measure; one that never began was not measured.
@@ -130,7 +132,7 @@ def _judge_measurement(state: RunState, ending: RunEnding | None) -> _GateJudgem
     return True, f"intended {', '.join(intended)}; deviates {', '.join(deviated) or 'nothing yet'}{more}"
 
 
-def _judge_safety(ending: RunEnding | None) -> _GateJudgement:
+def _evaluate_safety(ending: RunEnding | None) -> _GateVerdict:
     if ending is None:
         return None, "the labels of all touched containers are read again at the end"
     production = [e for e in ending.environments if e.lower() in ("production", "prod")]

@@ -1,4 +1,4 @@
-"""The protocol of a run: steady state, inject, observe, revert, verify recovery. `analysis.py` judges the result.
+"""The protocol of a run: steady state, inject, observe, revert, verify recovery. `analysis.py` evaluates the result.
 
 The protocol reaches the cluster only through `RunContext`; it has no clock, no engine and no screen.
 """
@@ -100,7 +100,7 @@ class Execution:
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
             self._add_mark("waiting", f"the cluster has {state.experiment.recovery_s:g} s to settle")
         state.check = await self._context.stop_check() or running
-        self._add_mark("checked", format_counts((state.judge_check() or state.check).judgement))
+        self._add_mark("checked", format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
             self._add_mark("not checked" if result.violations is None else "checked", result.message)
 
@@ -157,7 +157,7 @@ class Execution:
     def _take_sample(self) -> None:
         state = self.state
         context = self._context
-        # A violation is judged by itself: its incident lasts as long as the check, also on a cluster that is steady.
+        # A violation is evaluated by itself: its incident lasts as long as the check, also on a cluster that is steady.
         incidents = [i for i in context.list_incidents() if i.components != (CHECKED_COMPONENT,)]
         cluster = context.cluster()
         if (

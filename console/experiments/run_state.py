@@ -15,7 +15,7 @@ from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.faults.fault_catalogue import FAULTS
 from console.model.cluster import ClientComplaint, Cluster, Store
 from console.model.component import Role
-from console.model.component_health import Condition, judge_components
+from console.model.component_health import Condition, evaluate_components
 from console.model.consistency import CheckState
 from console.model.crash import Crash
 from console.model.experiment import (
@@ -90,7 +90,7 @@ class EffectWatch:
 def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect, ...]:
     troubled = {trouble.component for trouble in find_troubles(under_fault)}
     effects = []
-    for health in judge_components(under_fault, Role.STORE):
+    for health in evaluate_components(under_fault, Role.STORE):
         store = under_fault.stores.get(health.name)
         pd = store.pd if store is not None else None
         # A store never holds two replicas of one region.
@@ -108,7 +108,7 @@ def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect,
 
 
 def _count_lost_replicas(before: Cluster, under_fault: Cluster) -> tuple[int, int] | None:
-    lost = {h.name for h in judge_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
+    lost = {h.name for h in evaluate_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
     first, last = (
         [s.pd.regions or 0 for s in each.stores.values() if s.name in lost and s.pd] for each in (before, under_fault)
     )
@@ -263,14 +263,14 @@ class RunState:
         """Whether the revert of this run is a fresh lab, which shows nothing of the run's cluster any more."""
         return any(FAULTS[injection.kind].destroys_data for injection in self.injections)
 
-    def judge_check(self) -> CheckState | None:
+    def evaluate_check(self) -> CheckState | None:
         """Return the check with its verdict on the time of the fault, which needs operations that met it."""
         if self.check is None:
             return None
-        judgement = self.check.judge_window(
+        analysis = self.check.evaluate_window(
             math.inf if self.began is None else self.began, math.inf if self.revert_began is None else self.revert_began
         )
-        return msgspec.structs.replace(self.check, judgement=judgement)
+        return msgspec.structs.replace(self.check, analysis=analysis)
 
     @property
     def effects(self) -> RunEffects:

@@ -498,7 +498,7 @@ def _convert_quantities(own_block: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _read_quantity(value: Any, unit: str) -> Any:
-    """Return the number of a text with a unit; any other value as it is, to be judged by its check."""
+    """Return the number of a text with a unit; any other value as it is, to be evaluated by its check."""
     try:
         return parse_quantity(value, unit) if isinstance(value, str) else value
     except ValueError:

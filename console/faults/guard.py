@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
-from console.model.component_health import Condition, is_stranger, judge_component
+from console.model.component_health import Condition, evaluate_component, is_stranger
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.standing_trouble import describe_unlisted, list_unlisted
 from console.model.text import pluralize
@@ -30,7 +30,7 @@ LATE_ANSWER_S = 2.0  # how long the answer of the last period may still be on it
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """A request and the state of the cluster, as the guard's rules judge them."""
+    """A request and the state of the cluster, as the guard's rules evaluate them."""
 
     fault: Fault
     params: Mapping[str, float]
@@ -258,7 +258,7 @@ def _check_monitoring(situation: Situation) -> str | None:
 def _check_quorum(situation: Situation) -> str | None:
     if situation.allow_quorum_loss or not situation.fault.takes_away:
         return None
-    # A fault that goes one by one takes each target away alone, so each is judged alone.
+    # A fault that goes one by one takes each target away alone, so each is evaluated alone.
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
         for role in VOTING_ROLES:
@@ -332,11 +332,11 @@ def _find_lost_voters(situation: Situation, role: Role) -> set[str]:
 def _find_lost_elsewhere(situation: Situation, role: Role) -> set[str]:
     """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
     unlisted = list_unlisted(situation.cluster, role)
-    return {name for name in unlisted if judge_component(situation.cluster, name, role).failing}
+    return {name for name in unlisted if evaluate_component(situation.cluster, name, role).failing}
 
 
 def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
-    health = judge_component(cluster, instance.service, instance.role)
+    health = evaluate_component(cluster, instance.service, instance.role)
     return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
 
 

@@ -43,7 +43,7 @@ ClusterReader = Callable[[], tuple[Cluster, float]]  # returns the cluster as it
 
 
 class InjectionPlanner:
-    """The part of an actor that judges requests. It changes nothing in the cluster."""
+    """The part of an actor that evaluates requests. It changes nothing in the cluster."""
 
     def __init__(self, control: LabControl) -> None:
         self._control = control

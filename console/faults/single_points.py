@@ -126,7 +126,7 @@ def _find_place_points(cluster: ClusterRedundancy, kind: str, place_by_name: Map
         held = min(len(stores), cluster.replicas)
         shared_labels = {cluster.stores[n].get(kind) for n in stores}
         if len(shared_labels) == 1 and None not in shared_labels:
-            continue  # PD knows the place by this label, so it is judged as a location
+            continue  # PD knows the place by this label, so it is evaluated as a location
         if len(stores) > 1 and cluster.replicas - held < _count_majority(cluster.replicas):
             takes = f"up to {held} of {cluster.replicas} replicas of a region ({_format_names(stores)})"
             found.append(

@@ -11,9 +11,9 @@ from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
 from .component_health import (
     MAX_EVENT_DELAY_S,
     Condition,
+    evaluate_components,
     is_down,
     is_load_running,
-    judge_components,
     list_failing,
     list_silent,
 )
@@ -46,7 +46,7 @@ def describe_wait(cluster: Cluster) -> str:
     if not cluster.leader:
         return "PD is electing its leader"
     for role in SERVER_ROLES:
-        components = judge_components(cluster, role)
+        components = evaluate_components(cluster, role)
         word = role.plural
         if (well := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
             return f"{well} of {len(components)} {word} are up" if components else f"no {word} are known yet"
@@ -118,7 +118,7 @@ STALL_SYMPTOMS = (Symptom.STALLED, Symptom.UNSERVED)
 CLIENT_SYMPTOMS = (*STALL_SYMPTOMS, Symptom.FALLEN, Symptom.CLIENT_SLOW)
 
 
-def judge_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
+def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     """Return the level of the cluster while these incidents are known."""
     if is_unobservable(cluster):
         return Level.BLIND
@@ -169,7 +169,7 @@ def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:
 def find_lost_majority(cluster: Cluster) -> Role | None:
     """Return the role of which more than half of the components are lost, or None."""
     for role in reversed(VOTING_ROLES):  # the stores are named before PD
-        components = judge_components(cluster, role)
+        components = evaluate_components(cluster, role)
         if sum(h.condition is Condition.LOST for h in components) * 2 > len(components):
             return role
     return None
@@ -188,7 +188,7 @@ def count_well(cluster: Cluster, role: Role) -> int | None:
     """Return how many components are well; None where none is known, or while the console is delayed."""
     if is_console_delayed(cluster):
         return None
-    components = judge_components(cluster, role)
+    components = evaluate_components(cluster, role)
     return sum(h.well for h in components) if components else None
 
 
@@ -208,8 +208,8 @@ def is_unobservable(cluster: Cluster) -> bool:
         return True  # every answer comes through one server
     if _is_majority_only_unheard(cluster):
         return True
-    stores = judge_components(cluster, Role.STORE)
-    members = judge_components(cluster, Role.PD)
+    stores = evaluate_components(cluster, Role.STORE)
+    members = evaluate_components(cluster, Role.PD)
     if cluster.t <= MIN_HEARD_S or not (stores or members):
         return False
     return not stores or all(h.condition is Condition.UNKNOWN for h in (*stores, *members))
@@ -222,7 +222,7 @@ def _is_majority_only_unheard(cluster: Cluster) -> bool:
         return False
     is_delayed = is_console_delayed(cluster)
     unheard = {name for name in list_silent(cluster) if is_delayed or _has_beaten_since_silence(cluster, name)}
-    components = judge_components(cluster, role)
+    components = evaluate_components(cluster, role)
     return sum(h.condition is Condition.LOST and h.name not in unheard for h in components) * 2 <= len(components)
 
 

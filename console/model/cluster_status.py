@@ -13,7 +13,7 @@ from .client_stats import build_client_stats
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
-from .component_health import is_unable_to_lead, judge_components
+from .component_health import evaluate_components, is_unable_to_lead
 from .component_status import (
     DEAD,
     RECOVERING,
@@ -27,7 +27,7 @@ from .consistency import Verdict
 from .diagnosis import SEVERITIES, Diagnosis
 from .fault import InjectionState
 from .incident import Incident
-from .region_health import RegionHealth, judge_regions
+from .region_health import RegionHealth, evaluate_regions
 from .text import format_duration
 from .throughput_series import ThroughputSeries, build_throughput_series
 from .view import View
@@ -106,8 +106,8 @@ def build_cluster_status(view: View) -> ClusterStatus:
     causes = () if is_unknown else _list_open_causes(view)
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
     series = build_throughput_series(view.cluster, view.incidents)
-    client_state = None if is_unknown else _judge_clients(view.cluster, series, causes)
-    state = _judge_state(view, causes, unhealthy_components, client_state)
+    client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
+    state = _evaluate_state(view, causes, unhealthy_components, client_state)
     lost = frozenset(
         name
         for name, component_status in unhealthy_components.items()
@@ -118,9 +118,9 @@ def build_cluster_status(view: View) -> ClusterStatus:
     return status
 
 
-def judge_shown_regions(view: View) -> list[RegionHealth]:
-    """Judge the regions of a view: a store that counts as lost leads none, whatever PD still lists."""
-    return judge_regions(view.cluster, build_cluster_status(view).lost)
+def evaluate_shown_regions(view: View) -> list[RegionHealth]:
+    """Evaluate the regions of a view: a store that counts as lost leads none, whatever PD still lists."""
+    return evaluate_regions(view.cluster, build_cluster_status(view).lost)
 
 
 def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
@@ -146,7 +146,7 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:
     """Return the status of each unhealthy component: a diagnosis that names it, else what it shows itself."""
-    healths = (health for role in SERVER_ROLES for health in judge_components(cluster, role, voters=False))
+    healths = (health for role in SERVER_ROLES for health in evaluate_components(cluster, role, voters=False))
     shown = {
         health.name: component_status
         for health in healths
@@ -185,7 +185,7 @@ def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -
     return component_status
 
 
-def _judge_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
+def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
     who = "reads" if series.is_by_reads else "clients"
     loss = series.present_loss
     if loss is not None and loss.stall.present_s:
@@ -198,7 +198,7 @@ def _judge_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[
     return None
 
 
-def _judge_state(
+def _evaluate_state(
     view: View,
     causes: Sequence[OpenCause],
     unhealthy_components: Mapping[str, ComponentStatus],
@@ -206,7 +206,7 @@ def _judge_state(
 ) -> State:
     """Return the worst that holds."""
     check = view.cluster.consistency
-    if check is not None and check.judgement.verdict is Verdict.VIOLATED:
+    if check is not None and check.analysis.verdict is Verdict.VIOLATED:
         return State(Harm.VIOLATED, "data violated")
     if view.level is Level.BLIND:
         return State(Harm.UNKNOWN, "state unknown")
@@ -237,7 +237,7 @@ def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, Com
     roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
     for word, names in groups.items():
         for role in roles if names else ():
-            count = sum(health.name in names for health in judge_components(cluster, role, voters=False))
+            count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
             if count:
                 return f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
     return ""

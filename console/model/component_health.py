@@ -69,18 +69,20 @@ class ComponentHealth:
 _NEVER_HEARD = (Condition.UNKNOWN, "nothing was heard of it")
 
 
-def judge_store(cluster: Cluster, name: str) -> ComponentHealth:
-    """Judge one store by its instance, its own port and PD."""
+def evaluate_store(cluster: Cluster, name: str) -> ComponentHealth:
+    """Evaluate one store by its instance, its own port and PD."""
     store = cluster.stores.get(name) or Store(name)
     if is_tombstone(store.pd):
         return ComponentHealth(name, Role.STORE, Condition.REMOVED, "it has left the cluster")
-    if is_joining(store.pd) and _judge_instance(cluster, name) is None:
+    if is_joining(store.pd) and _evaluate_instance(cluster, name) is None:
         return ComponentHealth(name, Role.STORE, Condition.UNKNOWN, "it is new, and PD has not heard from it yet")
     state = store.pd.state if store.pd is not None else None
-    port = _judge_store_port(cluster, store)
+    port = _evaluate_store_port(cluster, store)
     if port is None and name not in cluster.instances:
-        port = _judge_by_heartbeats(store.pd)
-    condition, why = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port) or port or _NEVER_HEARD
+        port = _evaluate_by_heartbeats(store.pd)
+    condition, why = (
+        _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port or _NEVER_HEARD
+    )
     if condition is Condition.LOST:
         return ComponentHealth(name, Role.STORE, condition, why)
     if state is None:  # a port that answers does not make a store that serves
@@ -99,20 +101,20 @@ def is_unable_to_lead(cluster: Cluster, name: str) -> bool:
     neither the console nor PD. A silent port alone also occurs on a store that is only slow."""
     store = cluster.stores.get(name)
     is_missed_by_pd = store is not None and store.pd is not None and store.pd.state in ("Disconnected", "Down")
-    is_lost = is_missed_by_pd and judge_store(cluster, name).condition is Condition.LOST
+    is_lost = is_missed_by_pd and evaluate_store(cluster, name).condition is Condition.LOST
     return is_lost or is_down(cluster, name)
 
 
 def is_down(cluster: Cluster, name: str) -> bool:
     """Return whether the platform states that the instance of a component does not run."""
-    return _judge_instance(cluster, name) is not None
+    return _evaluate_instance(cluster, name) is not None
 
 
-def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
-    """Judge one PD member by its instance, its own port and the other members' views of it."""
-    port = _judge_port(_choose_probe(cluster, name))
-    instance = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port)
-    condition, why = instance or port or _judge_by_others(cluster, name) or _NEVER_HEARD
+def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
+    """Evaluate one PD member by its instance, its own port and the other members' views of it."""
+    port = _evaluate_port(_choose_probe(cluster, name))
+    instance = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port)
+    condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
     if condition is not Condition.LOST and (doubting := _list_doubting(cluster, name)):
@@ -120,22 +122,26 @@ def judge_member(cluster: Cluster, name: str) -> ComponentHealth:
     return ComponentHealth(name, Role.PD, condition, why)
 
 
-def judge_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
-    """Judge one server of any role. A plain one is judged by its instance and its port, else by what PD knows."""
+def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHealth:
+    """Evaluate one server of any role. A plain one is evaluated by its instance and its port, else by what PD knows."""
     if role is Role.STORE:
-        return judge_store(cluster, name)
+        return evaluate_store(cluster, name)
     if role is Role.PD:
-        return judge_member(cluster, name)
-    port = _judge_port(_choose_probe(cluster, name))
-    judged = _judge_instance(cluster, name) or _judge_unobservable(cluster, name, port) or port
+        return evaluate_member(cluster, name)
+    port = _evaluate_port(_choose_probe(cluster, name))
+    evaluated = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
     pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
-    if (judged is None or judged[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
-        judged = Condition.ILL, f"PD calls it {pd.state}"
-    return ComponentHealth(name, role, *(judged or _judge_unprobed(cluster, name, role)))
+    if (
+        (evaluated is None or evaluated[0] is Condition.WELL)
+        and pd is not None
+        and pd.state in ("Disconnected", "Down")
+    ):
+        evaluated = Condition.ILL, f"PD calls it {pd.state}"
+    return ComponentHealth(name, role, *(evaluated or _evaluate_unprobed(cluster, name, role)))
 
 
-def _judge_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
-    """Judge a plain server whose port cannot be reached from here."""
+def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
+    """Evaluate a plain server whose port cannot be reached from here."""
     instance = cluster.instances.get(name)
     server = cluster.sql_servers.get(name)
     if server is not None and server.has_lease is not None:
@@ -148,7 +154,7 @@ def _judge_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition,
     return _NEVER_HEARD
 
 
-def _judge_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
+def _evaluate_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
     instance = cluster.instances.get(name)
     if instance is not None and instance.reason:
         return Condition.LOST, f"it {instance.reason}"
@@ -157,8 +163,8 @@ def _judge_instance(cluster: Cluster, name: str) -> tuple[Condition, str] | None
     return Condition.LOST, f"its {cluster.traits.noun} is {instance.state}"
 
 
-def _judge_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
-    """Judge a store that only PD can see: it is lost once PD has waited long for a heartbeat."""
+def _evaluate_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
+    """Evaluate a store that only PD can see: it is lost once PD has waited long for a heartbeat."""
     if store is None or store.state in SERVING_STATES:
         return None
     if store.state == "Down":
@@ -167,18 +173,18 @@ def _judge_by_heartbeats(store: PdStore | None) -> tuple[Condition, str] | None:
     return (Condition.LOST, f"PD has not heard from it for {age:.0f} s") if age > MAX_HEARTBEAT_AGE_S else None
 
 
-def _judge_unobservable(
+def _evaluate_unobservable(
     cluster: Cluster, name: str, port: tuple[Condition, str] | None
 ) -> tuple[Condition, str] | None:
-    """Judge a component that cannot be reached, on a host that cannot be observed: it may well run, unseen."""
+    """Evaluate a component that cannot be reached, on a host that cannot be observed: it may well run, unseen."""
     instance = cluster.instances.get(name)
     if instance is None or instance.state != "unobservable" or port is None or port[0] is not Condition.LOST:
         return None
     return Condition.UNKNOWN, f"{port[1]}, and its host {instance.host} cannot be observed"
 
 
-def _judge_port(probe: Probe) -> tuple[Condition, str] | None:
-    """Judge a component by its own port. A refusal is conclusive at once; silence needs a second missing answer."""
+def _evaluate_port(probe: Probe) -> tuple[Condition, str] | None:
+    """Evaluate a component by its own port. A refusal is conclusive at once; silence needs a second missing answer."""
     if probe.reach is Reach.UNKNOWN:
         return None
     if probe.lost or probe.reach is Reach.REFUSED:
@@ -224,16 +230,16 @@ def _has_worked_since(name: str, t: float, cluster: Cluster) -> bool:
     return beat_at is not None and beat_at > max(t + MAX_EVENT_DELAY_S, cluster.t - MAX_BUSY_HEARTBEAT_AGE_S)
 
 
-def _judge_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
+def _evaluate_store_port(cluster: Cluster, store: Store) -> tuple[Condition, str] | None:
     probe = _choose_probe(cluster, store.name)
     if probe.reach is Reach.SILENT and is_waiting_for_scrape(store.name, probe, cluster):
         return Condition.WELL, "its port answers late"
-    return _judge_port(probe)
+    return _evaluate_port(probe)
 
 
 def list_silent(cluster: Cluster) -> list[str]:
     """List the components that are lost only for want of an answer in time, as a console without CPU time finds too."""
-    components = (h for role in SERVER_ROLES for h in judge_components(cluster, role))
+    components = (h for role in SERVER_ROLES for h in evaluate_components(cluster, role))
     reasons = {f"its port is {reach.value}" for reach in (Reach.SILENT, Reach.UNREACHABLE)}
     return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
 
@@ -261,8 +267,8 @@ def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
     return bool(asked) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in asked)
 
 
-def _judge_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
-    """Judge a member that cannot be reached from here by the views of the others."""
+def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
+    """Evaluate a member that cannot be reached from here by the views of the others."""
     trusting = sorted(o.name for o in cluster.members.values() if o.name != name and o.health.get(name))
     return (Condition.WELL, _format_views(trusting, "healthy")) if trusting else None
 
@@ -344,8 +350,8 @@ def _sort_names(names: frozenset[str]) -> tuple[str, ...]:
     return tuple(sorted(names, key=natural_sort_key))
 
 
-class _Judgements:
-    """The judgements on the cluster that was asked about last.
+class _HealthCache:
+    """The evaluations on the cluster that was asked about last.
 
     A cluster never changes, and level, guard and panes ask about the same one many times.
     """
@@ -354,28 +360,28 @@ class _Judgements:
     by_store: Mapping[str, tuple[object, object, object, ComponentHealth]] = {}  # after its store, instance and probes
 
 
-def judge_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
-    """Judge every server of a role, in natural order."""
-    judged_cluster, known = _Judgements.last
-    if judged_cluster is not cluster:
+def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
+    """Evaluate every server of a role, in natural order."""
+    evaluated_cluster, known = _HealthCache.last
+    if evaluated_cluster is not cluster:
         known = {}
-        _Judgements.last = cluster, known
+        _HealthCache.last = cluster, known
     if (role, voters) not in known:
         names = list_components(cluster, role, voters=voters)
         if role is Role.STORE:
-            known[role, voters] = _judge_stores(cluster, names)
+            known[role, voters] = _evaluate_stores(cluster, names)
         else:
-            known[role, voters] = [judge_component(cluster, name, role) for name in names]
+            known[role, voters] = [evaluate_component(cluster, name, role) for name in names]
     return list(known[role, voters])
 
 
-def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
-    """Judge anew only the stores that have changed, or whose instance or probes have.
+def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
+    """Evaluate anew only the stores that have changed, or whose instance or probes have.
 
-    `judge_store` looks at nothing else, except at the load of the host for a silent one.
+    `evaluate_store` looks at nothing else, except at the load of the host for a silent one.
     """
-    before = _Judgements.by_store
-    judged = {}
+    before = _HealthCache.by_store
+    evaluated = {}
     for name in names:
         store = cluster.stores.get(name)
         instance = cluster.instances.get(name)
@@ -383,20 +389,20 @@ def _judge_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
         if is_silent or known is None or known[0] is not store or known[1] is not instance or known[2] is not probes:
-            known = store, instance, probes, judge_store(cluster, name)
-        judged[name] = known
-    _Judgements.by_store = judged
-    return [health for *_, health in judged.values()]
+            known = store, instance, probes, evaluate_store(cluster, name)
+        evaluated[name] = known
+    _HealthCache.by_store = evaluated
+    return [health for *_, health in evaluated.values()]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:
     """List the stores that take requests as far as is known: neither lost nor tombstones."""
-    return [h.name for h in judge_components(cluster, Role.STORE) if h.condition is not Condition.LOST]
+    return [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is not Condition.LOST]
 
 
 def list_failing(cluster: Cluster) -> list[ComponentHealth]:
     """List the servers that must not be relied on, whether they are part of an incident or not."""
-    return [h for role in SERVER_ROLES for h in judge_components(cluster, role, voters=False) if h.failing]
+    return [h for role in SERVER_ROLES for h in evaluate_components(cluster, role, voters=False) if h.failing]
 
 
 def is_load_running(cluster: Cluster) -> bool | None:

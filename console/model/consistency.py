@@ -7,7 +7,7 @@ import re
 from enum import StrEnum
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from .oracles import Oracle, OracleResult
 from .text import join_words, pluralize
@@ -72,7 +72,7 @@ class Verdict(StrEnum):
     NOT_TESTED = "not tested"
 
 
-class Judgement(Struct, frozen=True):
+class Analysis(Struct, frozen=True):
     """A verdict with its reason in a sentence."""
 
     verdict: Verdict = Verdict.NOT_TESTED
@@ -109,7 +109,7 @@ class CheckState(Struct, frozen=True):
     run: str
     phase: CheckPhase = CheckPhase.STARTING
     began: float = 0.0
-    judgement: Judgement = Judgement()
+    analysis: Analysis = field(default=Analysis(), name="judgement")
     violated_at: float | None = None
     not_done: int = 0
     longest_gap_s: float = 0.0  # the longest time in which one of its key ranges took no write
@@ -151,17 +151,17 @@ class CheckState(Struct, frozen=True):
             for client, lane in enumerate(tick.lanes):
                 for n, cell in enumerate(lane):
                     mark(client, tick.began + n * step_s, tick.began + (n + 1) * step_s, cell)
-        for operation in self.judgement.evidence:
+        for operation in self.analysis.evidence:
             mark(operation.client, operation.began, operation.ended, EVIDENCE_CELL)
         return ["".join(lane) for lane in lanes]
 
-    def judge_window(self, began: float, ended: float) -> Judgement:
+    def evaluate_window(self, began: float, ended: float) -> Analysis:
         """Return the verdict on a fault that lasted from `began` to `ended`: valid only if enough operations met it."""
         met = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended)
-        if self.judgement.verdict is not Verdict.VALID or met >= MIN_TESTED_OPERATIONS:
-            return self.judgement
+        if self.analysis.verdict is not Verdict.VALID or met >= MIN_TESTED_OPERATIONS:
+            return self.analysis
         reason = f"{pluralize(met, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
-        return Judgement(Verdict.NOT_TESTED, reason, (), self.judgement.checked, self.judgement.unknown)
+        return Analysis(Verdict.NOT_TESTED, reason, (), self.analysis.checked, self.analysis.unknown)
 
 
 class CheckRequest(Struct, frozen=True):
@@ -188,13 +188,13 @@ def format_database(run: str) -> str:
     return DATABASE_PREFIX + re.sub(r"[^0-9A-Za-z]", "_", run)[:40]
 
 
-def format_counts(judgement: Judgement) -> str:
+def format_counts(analysis: Analysis) -> str:
     """Return `4,812 operations checked, 7 unknown, no violation`."""
     words = {Verdict.VALID: "no violation", Verdict.VIOLATED: "VIOLATED", Verdict.UNKNOWN: "undecided"}
-    operations = f"{judgement.checked:,} operation{'' if judgement.checked == 1 else 's'}"
-    return f"{operations} checked, {judgement.unknown:,} unknown, {words.get(judgement.verdict, judgement.verdict)}"
+    operations = f"{analysis.checked:,} operation{'' if analysis.checked == 1 else 's'}"
+    return f"{operations} checked, {analysis.unknown:,} unknown, {words.get(analysis.verdict, analysis.verdict)}"
 
 
-def format_judgement(judgement: Judgement) -> str:
+def format_analysis(analysis: Analysis) -> str:
     """Return the counts, and the reason if there is one."""
-    return ": ".join(filter(None, (format_counts(judgement), judgement.reason.removesuffix("."))))
+    return ": ".join(filter(None, (format_counts(analysis), analysis.reason.removesuffix("."))))

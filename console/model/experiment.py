@@ -329,7 +329,7 @@ class GateResult:
 
     name: str
     mandatory: bool
-    passed: bool | None  # None if it cannot be judged here, so a mandatory gate fails
+    passed: bool | None  # None if it cannot be evaluated here, so a mandatory gate fails
     message: str
 
 

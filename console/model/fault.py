@@ -99,7 +99,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class InjectionRequest:
-    """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard judges it."""
+    """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard evaluates it."""
 
     kind: str
     selector: str  # a service, a role or a selector (see `faults/target_selection.py`)

@@ -51,7 +51,7 @@ class Comparison:
     # Throughput of each in operations/s, a value per sample (None: unmeasured).
     series: tuple[tuple[float | None, ...], tuple[float | None, ...]] = ((), ())
     verdict: str = ""
-    is_worse: bool | None = None  # whether the second is worse in anything; None if that cannot be judged
+    is_worse: bool | None = None  # whether the second is worse in anything; None if that cannot be evaluated
 
 
 class FoundIn(StrEnum):

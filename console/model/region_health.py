@@ -120,10 +120,10 @@ def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
     return store.leaders
 
 
-def judge_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) -> list[RegionHealth]:
-    """Judge all regions in the order of their keys.
+def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) -> list[RegionHealth]:
+    """Evaluate all regions in the order of their keys.
 
-    Where they are too many to list, judge the troubled, hot and moving ones, the worst first.
+    Where they are too many to list, evaluate the troubled, hot and moving ones, the worst first.
 
     Args:
         lost_stores: The stores that take no part in their Raft groups; by default those that are unable to lead.
@@ -135,15 +135,15 @@ def judge_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) 
         lost_stores = {names[store] for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
     lost = {store for store, name in names.items() if name in lost_stores}
     rules = cluster.config.get("rules", {}).get("replicas")
-    judged = [_judge_region(r, names, lost, rules if isinstance(rules, int) else 0) for r in listed.regions]
+    evaluated = [_evaluate_region(r, names, lost, rules if isinstance(rules, int) else 0) for r in listed.regions]
     if listed.is_whole:
-        return judged
-    notable = (h for h in judged if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
+        return evaluated
+    notable = (h for h in evaluated if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
     return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
 
 
-def _judge_region(region: PdRegion, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
-    states = {store: _judge_peer(region, store, lost) for store in (*region.voters, *region.learners)}
+def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
+    states = {store: _evaluate_peer(region, store, lost) for store in (*region.voters, *region.learners)}
     live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
     troubles = (
         (RegionState.NO_MAJORITY, 2 * live_voters <= len(region.voters)),
@@ -159,7 +159,7 @@ def _judge_region(region: PdRegion, names: Mapping[int, str], lost: set[int], re
     return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
 
 
-def _judge_peer(region: PdRegion, store: int, lost: set[int]) -> PeerState:
+def _evaluate_peer(region: PdRegion, store: int, lost: set[int]) -> PeerState:
     if store in lost or store in region.down:
         return PeerState.DOWN
     if store == region.leader:

@@ -9,7 +9,7 @@ PHASES: tuple[Literal["baseline", "fault", "after"], ...] = ("baseline", "fault"
 
 
 class CriterionFacts(TypedDict):
-    """One success criterion of the experiment, as it was judged."""
+    """One success criterion of the experiment, as it was evaluated."""
 
     criterion: str
     actual: str  # what was measured

@@ -107,7 +107,7 @@ _TOKEN_COUNT_WORDS = frozenset(
     ("max", "min", "num", "input", "output", "prompt", "completion")
 )  # before a number of tokens
 _WORD_PATTERN = re.compile(r"[A-Z]{2,}(?![a-z])|[A-Z]?[a-z]+|[A-Z]+")
-MAX_NAME_LENGTH = 120  # characters of a name; a longer name is judged by its end
+MAX_NAME_LENGTH = 120  # characters of a name; a longer name is evaluated by its end
 
 _DROP_SEPARATORS = str.maketrans("", "", "_-. $")
 

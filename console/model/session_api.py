@@ -168,7 +168,7 @@ class ConsistencyApi(Protocol):
 
 
 class Live(Protocol):
-    """Acting on a live cluster. The guard judges every injection anew."""
+    """Acting on a live cluster. The guard evaluates every injection anew."""
 
     async def preview(self, request: InjectionRequest) -> Preview:
         """Return the expected consequences of an injection and the guard's answer; the cluster is not touched."""

@@ -128,7 +128,7 @@ class Playback:
     speed: float
     playing: bool
     marks: tuple[tuple[float, str], ...] = ()
-    judged: float | None = None  # seconds that can be shown so far; None: all
+    evaluated: float | None = None  # seconds that can be shown so far; None: all
 
 
 class Sight(StrEnum):
@@ -200,7 +200,7 @@ class Gauge:
 class ExperimentRun:
     """The experiment that is running or ran last.
 
-    During the run both are as they would be judged at present.
+    During the run both are as they would be evaluated at present.
     """
 
     name: str

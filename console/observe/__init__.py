@@ -1,1 +1,1 @@
-"""The sources of observations, one per file. They only report; nothing here judges."""
+"""The sources of observations, one per file. They only report; nothing here evaluates."""

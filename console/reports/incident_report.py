@@ -1,4 +1,4 @@
-"""Judges a flight record anew, and reports one incident: who detected it and when, its diagnosis, and its effect."""
+"""Evaluates a flight record anew, and reports one incident: who detected it and when, its diagnosis, and its effect."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from datetime import datetime
 from statistics import median
 
 from console.cluster import fold
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster, Interval, name_vantage
 from console.model.diagnosis import Diagnosis
@@ -42,7 +42,7 @@ def _ignore_time(t: float) -> None:
     del t
 
 
-def judge_record(
+def evaluate_record(
     record: FlightRecord,
     *,
     blind: bool = False,
@@ -118,9 +118,9 @@ def build_incident_report(
     began = began_wall - started
     if not -SAME_INCIDENT_S <= began <= record.duration + SAME_INCIDENT_S:
         raise NotRecordedError("the flight record covers another time")
-    pipeline = judge_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
+    pipeline = evaluate_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
     found = min(
-        _find_candidates(pipeline.judged, components), key=lambda j: abs(j.incident.began - began), default=None
+        _find_candidates(pipeline.diagnosed, components), key=lambda j: abs(j.incident.began - began), default=None
     )
     if found is None or abs(found.incident.began - began) > SAME_INCIDENT_S:
         raise NotRecordedError("a new analysis of the flight record shows no such incident")
@@ -149,9 +149,11 @@ def _list_injector_acts(record: FlightRecord, began: float, over: float | None) 
                 yield injection.ended - began, f"{what}: reverted"
 
 
-def _find_candidates(judged: Iterable[JudgedIncident], components: Sequence[str]) -> list[JudgedIncident]:
+def _find_candidates(diagnosed: Iterable[DiagnosedIncident], components: Sequence[str]) -> list[DiagnosedIncident]:
     anywhere = WHOLE_CLUSTER in components
-    return [j for j in judged if not j.incident.flicker and (anywhere or set(j.incident.components) & set(components))]
+    return [
+        j for j in diagnosed if not j.incident.flicker and (anywhere or set(j.incident.components) & set(components))
+    ]
 
 
 def _read_start_time(record: FlightRecord) -> float | None:

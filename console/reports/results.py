@@ -23,7 +23,7 @@ class RunCheck:
 
     name: str
     measured: str
-    passed: bool | None  # None if it could not be judged
+    passed: bool | None  # None if it could not be evaluated
 
 
 @dataclass(slots=True)

@@ -31,7 +31,7 @@ class _Figure:
     name: str
     read: Callable[[StoredRun], float | None]
     unit: str = ""
-    more_is_better: bool | None = None  # None if it is not judged
+    more_is_better: bool | None = None  # None if it is not evaluated
     is_headline: bool = False
 
 
@@ -61,7 +61,7 @@ def compare_runs(first: Series, second: Series) -> Comparison:
         tuple(rows),
         (_read_series(first[0].facts), _read_series(second[0].facts)),
         verdict=_describe_verdict(rows, obstacle),
-        is_worse=_judge_worse(rows, obstacle),
+        is_worse=_evaluate_worse(rows, obstacle),
     )
 
 
@@ -100,7 +100,7 @@ def to_markdown(comparison: Comparison, *, with_details: bool = False) -> str:
 
 
 def _find_obstacle(first: Series, second: Series) -> str:
-    """Return why the figures of the two series cannot be judged; empty if they can."""
+    """Return why the figures of the two series cannot be evaluated; empty if they can."""
     runs = [*first, *second]
     if len({run.experiment for run in runs}) > 1:
         return "these are runs of different experiments"
@@ -113,7 +113,7 @@ def _find_obstacle(first: Series, second: Series) -> str:
     return ""
 
 
-def _judge_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None:
+def _evaluate_worse(rows: Sequence[ComparisonRow], obstacle: str) -> bool | None:
     return None if obstacle else any(row.better is False for row in rows)
 
 
@@ -174,11 +174,11 @@ def _list_figures(run: StoredRun) -> list[_Figure]:
         measure = str(behaviour.get("measure"))
         unit = f", {behaviour['unit']}" if behaviour.get("unit") else ""
         for phase in PHASES:
-            # The throughput itself is that of the load, and is judged as a share above.
-            is_judged = phase == "fault" and measure != "throughput"
+            # The throughput itself is that of the load, and is evaluated as a share above.
+            is_evaluated = phase == "fault" and measure != "throughput"
             read = partial(_read_behaviour, measure=measure, phase=phase)
             figures.append(
-                _Figure(f"{measure} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_judged else None)
+                _Figure(f"{measure} {phase}{unit}", read, "", _MORE_IS_BETTER.get(measure) if is_evaluated else None)
             )
     return figures
 

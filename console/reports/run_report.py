@@ -114,10 +114,10 @@ def summarize_check(run: Run) -> dict[str, Any] | None:
     lanes = {f"client {n}": lane for n, lane in enumerate(check.draw_lanes(check.began, cell_s, LANE_CELLS))}
     gap = f"One of the key ranges took no write for {check.longest_gap_s:.1f} s at most"
     return {
-        **msgspec.json.decode(msgspec.json.encode(check.judgement)),
+        **msgspec.json.decode(msgspec.json.encode(check.analysis)),
         "not_done": check.not_done,
         "longest_gap_s": check.longest_gap_s,
-        "summary": f"{format_counts(check.judgement)}; {check.not_done:,} not done. {gap}.",
+        "summary": f"{format_counts(check.analysis)}; {check.not_done:,} not done. {gap}.",
         "lanes": [
             f"{name:<10}{lane}".rstrip() for name, lane in {"": axis, "faults": "".join(faults), **lanes}.items()
         ],
@@ -130,7 +130,7 @@ def _build_consistency(run: Run) -> list[str]:
     lines = ["## Consistency", "", check["summary"], ""]
     if check["reason"]:
         lines += [f"**{_format_sentence(check['reason'])}**", ""]
-    if evidence := run.check.judgement.evidence:
+    if evidence := run.check.analysis.evidence:
         lines += format_table_head("client", "key", "operation", "store", "outcome", "began, s", "ended, s")
         for op in evidence:
             operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(

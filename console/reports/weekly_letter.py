@@ -108,11 +108,11 @@ def build_subject(figures: PeriodFigures) -> str:
     """Return the subject. A week that nobody watched is not called free of incidents."""
     day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
     missed = len(figures.missed_targets)
-    is_judged = any(k.result == "PASS" for k in figures.kpis)
+    is_evaluated = any(k.result == "PASS" for k in figures.kpis)
     if missed:
         result = f"{pluralize(missed, 'target')} missed"
     else:
-        result = "no target missed" if is_judged else "no target measured"
+        result = "no target missed" if is_evaluated else "no target measured"
     incidents = pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else "not watched"
     return f"Resilience{' (simulated)' if figures.is_simulated else ''}, week to {day}: {incidents}, {result}"
 

@@ -148,8 +148,8 @@ class CheckController:
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
             self._tell(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
         if not state.is_running:
-            text = "; ".join(filter(None, (format_counts(state.judgement), state.judgement.reason, state.trouble)))
-            is_good = state.judgement.verdict is Verdict.VALID and not state.trouble
+            text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.trouble)))
+            is_good = state.analysis.verdict is Verdict.VALID and not state.trouble
             self._tell(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
@@ -195,8 +195,8 @@ async def remove_dead_keys(components: SessionResources, tell: Callable[[Session
 
 def _build_broken_state(state: CheckState) -> CheckState:
     """Without the last read of all keys, a check that saw no violation has not tested that nothing was lost."""
-    judgement = state.judgement
-    if judgement.verdict is Verdict.VALID:
-        judgement = replace(judgement, verdict=Verdict.NOT_TESTED, reason="the keys were not read at the end")
+    analysis = state.analysis
+    if analysis.verdict is Verdict.VALID:
+        analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the keys were not read at the end")
     trouble = f"the recorder has died; see {LOG_NAME} in the data folder"
-    return replace(state, phase=CheckPhase.ENDED, judgement=judgement, trouble=trouble, ticks=())
+    return replace(state, phase=CheckPhase.ENDED, analysis=analysis, trouble=trouble, ticks=())

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.cluster import Cluster, Probe
 from console.model.diagnosis import Contest
 from console.model.text import clean_line
@@ -111,10 +111,12 @@ class Contests:
     results: dict[str, str] = field(default_factory=dict)  # one line of result of the deciding test, by incident
     _since: dict[str, tuple[frozenset[str], float]] = field(default_factory=dict)
 
-    def find_due(self, judged: Iterable[JudgedIncident], now: float, *, blind: bool) -> tuple[str, Contest] | None:
+    def find_due(
+        self, diagnosed: Iterable[DiagnosedIncident], now: float, *, blind: bool
+    ) -> tuple[str, Contest] | None:
         """Return the next contradiction to test, with its incident: one that has lasted `MIN_CONTEST_S`, belongs to an
         open incident and was never tested. At most one at a time."""
-        for j in judged:
+        for j in diagnosed:
             contest = j.diagnosis.contest
             if contest is None or not contest.probe or j.incident.ended is not None or j.incident.id in self.results:
                 self._since.pop(j.incident.id, None)
@@ -160,7 +162,7 @@ class DecidingTests:
 
     def start_due_test(self, now: float) -> None:
         """Start the test of a contradiction that has lasted long enough, if there is one."""
-        recent = self._pipeline.judged[-MAX_RECENT_INCIDENTS:]
+        recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
         due = self._contests.find_due(recent, now, blind=self._pipeline.detection.blind)
         if due is not None:
             self._start_task(f"deciding test {due[0]}", self.run_test(*due))

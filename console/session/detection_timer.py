@@ -6,7 +6,7 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.signatures import load_signatures
 from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster
@@ -18,7 +18,7 @@ from console.model.incident import Incident, Vantage
 from console.model.view import Timer
 from console.model.vocabulary import FaultWord, Symptom, find_answer_word, is_correct_diagnosis
 
-from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_judged_incident, list_affected_components
+from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_diagnosed_incident, list_affected_components
 
 STARTUP_S = 8.0  # an incident found while the console starts was there before
 MAX_NAMED_TARGETS = 2
@@ -50,16 +50,18 @@ class DetectionTiming:
         """Record when the fault was removed; its verification may go on."""
         self._removed_at[injection] = t
 
-    def find_causes(self, injections: Sequence[Injection], judged: Sequence[JudgedIncident]) -> Mapping[str, Injection]:
+    def find_causes(
+        self, injections: Sequence[Injection], diagnosed: Sequence[DiagnosedIncident]
+    ) -> Mapping[str, Injection]:
         """Return the live injections by the incident that each has caused. A secret one is left out."""
         live = (i for i in self._list_started(injections) if i.state.live and not i.is_hidden)
-        found = ((self._find_effect(i, judged), i) for i in live)
+        found = ((self._find_effect(i, diagnosed), i) for i in live)
         return {j.incident.id: i for j, i in found if j is not None}
 
     def update(
         self,
         injections: Sequence[Injection],
-        judged: Sequence[JudgedIncident],
+        diagnosed: Sequence[DiagnosedIncident],
         diagnosis: DiagnosisRun | None,
         cluster: Cluster,
     ) -> None:
@@ -67,7 +69,7 @@ class DetectionTiming:
         started = self._list_started(injections)
         known = {timer.injection or timer.incident: timer for timer in self.timers}
         final = {key: timer for key, timer in known.items() if not timer.running and timer is not self.timer}
-        reopened = {each.incident.id for each in judged if each.incident.ended is None}
+        reopened = {each.incident.id for each in diagnosed if each.incident.ended is None}
         final = {key: timer for key, timer in final.items() if key not in reopened}
         timers = dict(final)
         for request in group_by_request(self._list_dated(injections)):
@@ -75,9 +77,9 @@ class DetectionTiming:
             if injection.called is not None and injection.id not in final:
                 zero = injection.called
                 timer = known.get(injection.id) or Timer("", zero, before=not zero, injection=injection.id)
-                timers[injection.id] = self._follow_request(timer, injection, request, judged)
+                timers[injection.id] = self._follow_request(timer, injection, request, diagnosed)
         explained = {timer.incident for timer in timers.values()}
-        for each in judged:
+        for each in diagnosed:
             incident = each.incident
             is_explained = incident.id in explained or _is_aftermath(incident) or self._may_be_effect(incident, started)
             # A violation is no failure of a server: the check that found it reports it.
@@ -90,7 +92,7 @@ class DetectionTiming:
             timer = _add_diagnosis(timers[key], diagnosis, cluster.t)
             timer = _add_client_lane(timer, known.get(key), cluster)
             timers[key] = _add_outcome(timer, cluster)
-        elsewhere = {each.incident.id for each in judged if each.is_felt_elsewhere}
+        elsewhere = {each.incident.id for each in diagnosed if each.is_felt_elsewhere}
         faults = [timer for timer in timers.values() if timer.injection]
         for key in timers.keys() - final.keys():
             timers[key] = replace(timers[key], is_felt_elsewhere=_is_felt_elsewhere(timers[key], faults, elsewhere))
@@ -107,7 +109,7 @@ class DetectionTiming:
         return [i for i in self._list_dated(injections) if i.called is not None]
 
     def _follow_request(
-        self, timer: Timer, injection: Injection, request: Sequence[Injection], judged: Sequence[JudgedIncident]
+        self, timer: Timer, injection: Injection, request: Sequence[Injection], diagnosed: Sequence[DiagnosedIncident]
     ) -> Timer:
         """Return the timer of a request. It times the first injection, and runs until the last one has ended."""
         places = ",".join(dict.fromkeys(i.place for i in request))
@@ -122,20 +124,20 @@ class DetectionTiming:
         )
         # A fact that comes later may take over what the clients felt first, so the match is made anew each time.
         # A detection that the screen has shown stands, also if its incident ends before it is sure.
-        brief = next((each for each in judged if each.incident.id == timer.incident and each.incident.flicker), None)
-        timer = _follow_incident(timer, self._find_effect(injection, judged) or brief, injection.kind)
+        brief = next((each for each in diagnosed if each.incident.id == timer.incident and each.incident.flicker), None)
+        timer = _follow_incident(timer, self._find_effect(injection, diagnosed) or brief, injection.kind)
         is_in_force = any(i.state.live and i.id not in self._removed_at for i in request)
         ends = (self._removed_at.get(i.id, i.returned) for i in request)
         timer = replace(timer, ended=None if is_in_force else max(filter(None, ends), default=timer.zero))
         if len(request) > 1 and timer.recovered is not None:
-            effects = (self._find_effect(i, judged) for i in request if i.called is not None)
+            effects = (self._find_effect(i, diagnosed) for i in request if i.called is not None)
             recoveries = [each.incident.ended for each in effects if each is not None]
             is_in_force = is_in_force or None in recoveries
             timer = replace(timer, recovered=None if is_in_force else max(t or 0.0 for t in recoveries))
         return replace(timer, running=timer.running or is_in_force)
 
-    def _find_effect(self, injection: Injection, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
-        found = find_judged_incident(injection, injection.called or 0.0, judged)
+    def _find_effect(self, injection: Injection, diagnosed: Sequence[DiagnosedIncident]) -> DiagnosedIncident | None:
+        found = find_diagnosed_incident(injection, injection.called or 0.0, diagnosed)
         if found is None or found.incident.began > self._removed_at.get(injection.id, math.inf):
             return None
         return None if _has_other_cause(found, injection) else found
@@ -176,19 +178,19 @@ def _is_aftermath(incident: Incident) -> bool:
     return {finding.symptom for finding in incident.findings} == {Symptom.SNAPSHOTS_NEEDED}
 
 
-def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = "") -> Timer:
+def _follow_incident(timer: Timer, diagnosed: DiagnosedIncident | None, kind: str = "") -> Timer:
     """Return the timer with the detections and the end of its incident.
 
     Args:
         kind: The injected fault, if it is known.
     """
     signatures = load_signatures()
-    signature = signatures.get(find_answer_word(kind)) or signatures.get(judged.diagnosis.fault if judged else "")
+    signature = signatures.get(find_answer_word(kind)) or signatures.get(diagnosed.diagnosis.fault if diagnosed else "")
     timer = replace(timer, pd_sees=signature is None or signature.pd_sees)
-    if judged is None:
+    if diagnosed is None:
         lanes = tuple((vantage.value, None) for vantage in Vantage)
         return replace(timer, incident="", lanes=lanes, pd_noticed=None, diagnosed=None, running=False)
-    incident = judged.incident
+    incident = diagnosed.incident
     # A first detection after the revert shows the revert, and one before the injection shows another fault.
     period = timer.zero - CLOCK_TOLERANCE_S, math.inf if timer.reverted is None else timer.reverted
     seen = incident.find_detection_times(*period)
@@ -197,7 +199,7 @@ def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = ""
     return replace(
         timer,
         incident=incident.id,
-        is_unnamed=incident.flicker or not _is_named(judged, kind),
+        is_unnamed=incident.flicker or not _is_named(diagnosed, kind),
         lanes=tuple((v.value, max(seen[v], earliest) if v in seen else None) for v in Vantage),
         pd_noticed=None if notice is None else max(notice, earliest),
         recovered=incident.ended,
@@ -205,11 +207,11 @@ def _follow_incident(timer: Timer, judged: JudgedIncident | None, kind: str = ""
     )
 
 
-def _is_named(judged: JudgedIncident, kind: str) -> bool:
+def _is_named(diagnosed: DiagnosedIncident, kind: str) -> bool:
     """Return whether a diagnosis names the injected fault; where that is not known, whether it names any."""
     if kind in ("", HIDDEN_NAME):
-        return judged.diagnosis.fault != FaultWord.UNKNOWN
-    return is_correct_diagnosis(judged.diagnosis.fault, kind)
+        return diagnosed.diagnosis.fault != FaultWord.UNKNOWN
+    return is_correct_diagnosis(diagnosed.diagnosis.fault, kind)
 
 
 def _add_diagnosis(timer: Timer, run: DiagnosisRun | None, now: float) -> Timer:
@@ -249,8 +251,8 @@ def _add_outcome(timer: Timer, cluster: Cluster) -> Timer:
     return replace(timer, clients=build_client_stats(cluster, timer.zero, end))
 
 
-def _has_other_cause(judged: JudgedIncident, injection: Injection) -> bool:
+def _has_other_cause(diagnosed: DiagnosedIncident, injection: Injection) -> bool:
     """Return whether a later fact names another fault: an injection without an effect matches whatever comes next."""
-    is_later = judged.incident.began > (injection.called or 0.0) + ONSET_TOLERANCE_S
-    is_other = not injection.is_hidden and not is_correct_diagnosis(judged.diagnosis.fault, injection.kind)
-    return is_later and bool(judged.incident.facts) and is_other
+    is_later = diagnosed.incident.began > (injection.called or 0.0) + ONSET_TOLERANCE_S
+    is_other = not injection.is_hidden and not is_correct_diagnosis(diagnosed.diagnosis.fault, injection.kind)
+    return is_later and bool(diagnosed.incident.facts) and is_other

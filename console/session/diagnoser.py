@@ -17,7 +17,7 @@ from console.diagnose.llm.bundle import Bundle
 from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, ModelLook, NarrativeText, TokenUsage
 from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.diagnosis import DiagnosisRun, DiagnosisScore, DiagnosisStatus
 from console.model.text import clean_line
@@ -122,10 +122,10 @@ class Diagnoser:
         """Whether an answer is being written."""
         return self._run is not None and self._run.status is DiagnosisStatus.STREAMING
 
-    def answer_by_rules(self, judged: JudgedIncident, note: str = "") -> None:
+    def answer_by_rules(self, diagnosed: DiagnosedIncident, note: str = "") -> None:
         """Give the answer of the rules, which is there at once."""
-        run = self._start_run(judged.incident.id, RULES_AUTHOR, note)
-        diagnosis = judged.diagnosis
+        run = self._start_run(diagnosed.incident.id, RULES_AUTHOR, note)
+        diagnosis = diagnosed.diagnosis
         done = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
         self._set_run(replace(done, status=DiagnosisStatus.DONE))
 
@@ -134,13 +134,13 @@ class Diagnoser:
         self._start_run(incident, name, note)
         self._task = asyncio.create_task(self._read_chunks(chunks), name=f"diagnosis {incident}")
 
-    def revise_answer(self, judged: JudgedIncident) -> None:
+    def revise_answer(self, diagnosed: DiagnosedIncident) -> None:
         """Update the rules' finished answer, as evidence keeps arriving. A model's answer stays as it was given."""
         run = self._run
         if run is None or run.author != RULES_AUTHOR or run.status is not DiagnosisStatus.DONE:
             return
-        if run.incident == judged.incident.id and run.diagnosis != judged.diagnosis:
-            self._set_run(replace(run, diagnosis=judged.diagnosis, text=judged.diagnosis.narrative))
+        if run.incident == diagnosed.incident.id and run.diagnosis != diagnosed.diagnosis:
+            self._set_run(replace(run, diagnosis=diagnosed.diagnosis, text=diagnosed.diagnosis.narrative))
 
     def find_run(self, incident: str) -> DiagnosisRun | None:
         """Return the newest run about an incident."""

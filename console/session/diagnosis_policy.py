@@ -12,7 +12,7 @@ from console.diagnose.llm.message import Chunk, ModelLook
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.narrative import compare_diagnoses
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, can_displace, rank_incident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
 from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Contest
@@ -49,9 +49,9 @@ class DiagnosisPolicy:
         details: Callable[[str], Awaitable[ComponentDetails]],
         prompts: Path,
         look: Looker | None = None,
-        earlier: Callable[[JudgedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        earlier: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
         audit: Callable[..., Awaitable[None]] | None = None,
-        changes: Callable[[JudgedIncident], Awaitable[tuple[str, ...]]] | None = None,
+        changes: Callable[[DiagnosedIncident], Awaitable[tuple[str, ...]]] | None = None,
     ) -> None:
         self._earlier = earlier
         self._audit = audit
@@ -72,17 +72,17 @@ class DiagnosisPolicy:
         self._calm = CalmHistory()
         self.max_answer_s = self._model.settings.whole_s
 
-    def follow_incidents(self, now: float) -> list[JudgedIncident]:
+    def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
         """Answer the worst of the incidents, and another one once that has ended or is less severe; update the rules'
         finished answer with the evidence. Returns the new incidents."""
-        recent = self._pipeline.judged[-MAX_RECENT_INCIDENTS:]
-        for judged in recent:
-            if judged.incident.id in self._answered:
-                self._diagnoser.revise_answer(judged)
+        recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
+        for diagnosed in recent:
+            if diagnosed.incident.id in self._answered:
+                self._diagnoser.revise_answer(diagnosed)
         if self._model.settings.is_available and all(j.incident.ended is not None for j in recent):
             self._calm.add_sample(self._pipeline.cluster)
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
+        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
         settled = [j for j in recent if now - j.incident.opened >= SETTLE_S and can_displace(j, shown)]
         new = [j for j in settled if j.incident.id not in self._answered]
         if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
@@ -97,13 +97,13 @@ class DiagnosisPolicy:
                 self._diagnoser.answer_by_rules(worst)
         return new
 
-    def _is_more_urgent(self, worst: JudgedIncident) -> bool:
+    def _is_more_urgent(self, worst: DiagnosedIncident) -> bool:
         """Return whether the cause of the shown incident has ended, while this one's lasts.
 
         An answer that the operator requested also stays until then.
         """
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
+        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
         is_over = shown is None or shown.incident.cause_ended is not None
         return is_over and worst is not shown and worst.incident.cause_ended is None
 
@@ -117,58 +117,58 @@ class DiagnosisPolicy:
 
         The model answers if there is one, else the rules, and the answer says so. Returns one line of reply.
         """
-        if not self._pipeline.judged:
+        if not self._pipeline.diagnosed:
             return "nothing to diagnose: no incident has been detected"
-        judged = next((j for j in self._pipeline.judged if j.incident.id == incident), None)
-        if judged is None:
+        diagnosed = next((j for j in self._pipeline.diagnosed if j.incident.id == incident), None)
+        if diagnosed is None:
             if incident:
-                known = ", ".join(j.incident.id for j in self._pipeline.judged[-8:])
+                known = ", ".join(j.incident.id for j in self._pipeline.diagnosed[-8:])
                 return f"there is no incident {clean_line(incident, 40)} (there are: {known})"
-            open_incidents = [j for j in self._pipeline.judged if j.incident.ended is None]
-            judged = (open_incidents or list(self._pipeline.judged))[-1]
-        self._answered.add(judged.incident.id)
+            open_incidents = [j for j in self._pipeline.diagnosed if j.incident.ended is None]
+            diagnosed = (open_incidents or list(self._pipeline.diagnosed))[-1]
+        self._answered.add(diagnosed.incident.id)
         if self._model.settings.is_available:
-            self._ask_model(judged)
-            return f"asking {self._model.settings.model} about {judged.incident.component}"
-        self._diagnoser.answer_by_rules(judged, f"the rules answer: {NO_MODEL_REASON}")
-        return f"the rules answer about {judged.incident.component} (no model is set)"
+            self._ask_model(diagnosed)
+            return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
+        self._diagnoser.answer_by_rules(diagnosed, f"the rules answer: {NO_MODEL_REASON}")
+        return f"the rules answer about {diagnosed.incident.component} (no model is set)"
 
     def find_contest(self) -> tuple[str, Contest] | None:
         """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
         against model, else two hypotheses of the rules."""
-        if not self._pipeline.judged:
+        if not self._pipeline.diagnosed:
             return None
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.judged if run is not None and j.incident.id == run.incident), None)
-        rules = shown or self._pipeline.judged[-1]
+        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
+        rules = shown or self._pipeline.diagnosed[-1]
         contest = rules.diagnosis.contest
         if run is not None and run.author != RULES_AUTHOR and shown is not None and run.diagnosis is not None:
             contest = compare_diagnoses(rules.diagnosis, run.diagnosis) or contest
         return None if contest is None else (rules.incident.id, contest)
 
-    def _ask_model(self, judged: JudgedIncident) -> None:
+    def _ask_model(self, diagnosed: DiagnosedIncident) -> None:
         with use_correlation_id():
             self._diagnoser.answer_by_model(
-                judged.incident.id, self._model.settings.model, self._stream_model_answer(judged), self._note
+                diagnosed.incident.id, self._model.settings.model, self._stream_model_answer(diagnosed), self._note
             )
 
-    async def _stream_model_answer(self, judged: JudgedIncident) -> AsyncIterator[Chunk]:
-        before = await self._earlier(judged) if self._earlier is not None else ()
-        changes = await self._changes(judged) if self._changes is not None else ()
-        logs = await self._read_log_tails(judged)
-        bundle = build_bundle(judged.incident, self._pipeline.cluster, logs, before, changes, self._calm)
+    async def _stream_model_answer(self, diagnosed: DiagnosedIncident) -> AsyncIterator[Chunk]:
+        before = await self._earlier(diagnosed) if self._earlier is not None else ()
+        changes = await self._changes(diagnosed) if self._changes is not None else ()
+        logs = await self._read_log_tails(diagnosed)
+        bundle = build_bundle(diagnosed.incident, self._pipeline.cluster, logs, before, changes, self._calm)
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
-        await self._save(save_prompt, judged.incident.id, request, bundle)
+        await self._save(save_prompt, diagnosed.incident.id, request, bundle)
         if self._audit is not None:
             model = self._model.settings.model
-            await self._audit("model", incident=judged.incident.id, model=model, tokens=bundle.tokens)
+            await self._audit("model", incident=diagnosed.incident.id, model=model, tokens=bundle.tokens)
         looks: list[ModelLook] = []
         async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._look):
             if isinstance(chunk, ModelLook):
                 looks.append(chunk)
             yield chunk
         if looks:
-            await self._save(save_looks, judged.incident.id, looks)
+            await self._save(save_looks, diagnosed.incident.id, looks)
 
     async def _save(self, save: Callable[..., Path], *parts: object) -> None:
         try:
@@ -176,9 +176,9 @@ class DiagnosisPolicy:
         except OSError as error:
             LOG.warning("the request to the model was not saved: %s", error)
 
-    async def _read_log_tails(self, judged: JudgedIncident) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    async def _read_log_tails(self, diagnosed: DiagnosedIncident) -> tuple[tuple[str, tuple[str, ...]], ...]:
         tails = []
-        for name in judged.incident.components[:MAX_LOG_TAILS]:
+        for name in diagnosed.incident.components[:MAX_LOG_TAILS]:
             details = await self._details(name)
             if details.log:
                 tails.append((name, details.log[-LOG_TAIL_LINES:]))

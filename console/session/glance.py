@@ -1,6 +1,6 @@
 """The short way of `inject`: it observes the cluster as a session does, but detects, explains and records nothing.
 
-The guard judges the folded cluster alone, so it is as strict here as in a session.
+The guard evaluates the folded cluster alone, so it is as strict here as in a session.
 """
 
 from __future__ import annotations

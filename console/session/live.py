@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.extras import load_extra
 from console.model.cluster import REGION_LIST_KIND, Cluster
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import evaluate_level
 from console.model.component_health import is_load_running
 from console.model.crash import Crash
 from console.model.fault import Injection, Revert
@@ -162,14 +162,16 @@ class Session:
                 await closer()
         return results
 
-    # -- observe and judge --------------------------------------------------------------------------------------------
+    # -- observe and evaluate
+    # --------------------------------------------------------------------------------------------
 
     def feed(self, obs: Observation) -> None:
         """Take one observation from a source through record, fold, detection and rules.
 
         Its text is made printable and loses its secrets here, so that all later code may show, send and store it.
         """
-        # The session judges the times that its record has, in their order, so that a replay finds the same incidents.
+        # The session evaluates the times that its record has, in their order, so that a replay finds the same
+        # incidents.
         self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
         obs = clean_observation(obs, self._fed_t)
         if self.components.recording is not None:
@@ -190,7 +192,7 @@ class Session:
 
     def _report_incidents(self) -> None:
         """Pass the changes of the incidents to the sinks."""
-        for change in self._incidents.find_changes(self.now(), (j.incident for j in self.judged)):
+        for change in self._incidents.find_changes(self.now(), (j.incident for j in self.diagnosed)):
             self.tell(change)
             if change.incident.began_before_session and change.incident.ended is None:
                 self.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
@@ -204,8 +206,8 @@ class Session:
 
     def _follow_incidents(self) -> None:
         """Start the diagnoses and deciding tests that are due, and update the detection timer."""
-        for judged in self.policy.follow_incidents(self.now()):
-            self.operations.marks.append((judged.incident.opened, "detected"))
+        for diagnosed in self.policy.follow_incidents(self.now()):
+            self.operations.marks.append((diagnosed.incident.opened, "detected"))
         self.deciding_tests.start_due_test(self.now())
         self._update_timer()
         if not self.components.is_short:
@@ -216,7 +218,7 @@ class Session:
     def _update_timer(self) -> None:
         injections = self._list_shown_injections()
         self.timeline.add_begun_injections(injections)
-        self.timing.update(injections, self.judged, self.diagnoser.run, self.components.pipeline.cluster)
+        self.timing.update(injections, self.diagnosed, self.diagnoser.run, self.components.pipeline.cluster)
 
     def _list_shown_injections(self) -> tuple[Injection, ...]:
         actor = self.components.actor
@@ -272,9 +274,9 @@ class Session:
         return self.components.plan.instances is not None
 
     @property
-    def judged(self) -> tuple[JudgedIncident, ...]:
+    def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
         """The incidents, each with the rules' diagnosis."""
-        return self.components.pipeline.judged
+        return self.components.pipeline.diagnosed
 
     def view(self) -> View:
         """Return the present state."""
@@ -288,7 +290,7 @@ class Session:
         components = self.components
         cluster = self.components.pipeline.cluster
         actor = components.actor
-        incidents = tuple(j.incident for j in self.judged)
+        incidents = tuple(j.incident for j in self.diagnosed)
         injections = self._list_shown_injections()
         return View(
             seq=self.changes.version,
@@ -298,7 +300,7 @@ class Session:
             why_simulated=self.why_simulated,
             project=components.project,
             cluster=cluster,
-            level=judge_level(cluster, incidents),
+            level=evaluate_level(cluster, incidents),
             blind=self.components.pipeline.detection.blind,
             read_only=actor is None or bool(actor.policy.read_only),
             read_only_reason=components.no_actor_reason if actor is None else actor.policy.read_only,
@@ -310,8 +312,8 @@ class Session:
             limit=actor.policy.limit if actor else 0,
             faults=self.operations.faults,
             incidents=incidents,
-            verdicts={j.incident.id: j.diagnosis for j in self.judged},
-            causes=self.timing.find_causes(injections, self.judged),
+            verdicts={j.incident.id: j.diagnosis for j in self.diagnosed},
+            causes=self.timing.find_causes(injections, self.diagnosed),
             looks=self.deciding_tests.results,
             timers=self.timing.timers,
             diagnosis=self.diagnoser.run,
@@ -333,7 +335,7 @@ class Session:
         return hide_private(reason) if self._is_presented else reason
 
     def _has_begun(self, cluster: Cluster) -> bool:
-        """Return whether there is anything to judge: before that, the state of the cluster is unknown."""
+        """Return whether there is anything to evaluate: before that, the state of the cluster is unknown."""
         seen = bool(cluster.stores or cluster.members or cluster.instances)
         return seen or cluster.t > MAX_START_S
 
@@ -356,7 +358,7 @@ class Session:
             if injection.called is None:
                 began = self._to_session_time(injection.began_wall)
                 ordered += list_ordered_ends(injection, began, self._to_session_time(injection.expires_wall))
-        incidents = [judged.incident for judged in self.judged]
+        incidents = [diagnosed.incident for diagnosed in self.diagnosed]
         return list_crashes(self.components.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
 
     def _to_session_time(self, wall: float) -> float:

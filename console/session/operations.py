@@ -46,7 +46,7 @@ from .components import SessionResources
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
 from .load_controller import LoadController, LoadRefusedError
-from .verdict import find_judged_incident, score_diagnosis, score_injection
+from .verdict import find_diagnosed_incident, score_diagnosis, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
@@ -299,7 +299,7 @@ class Operations:
         """The fault is reverted and no longer secret: report how good the diagnosis was, or that it was missed."""
         injection = next((i for i in self.actor.injections if i.id == result.injection), None) if self.actor else None
         if injection is not None and result.outcome is Outcome.COMPLETE:
-            text, tone = score_injection(injection, result, self._components.pipeline.judged)
+            text, tone = score_injection(injection, result, self._components.pipeline.diagnosed)
             if text:
                 self._tell(Noted(self._now(), "diagnosis", text, tone))
         timer = self._timing.timer
@@ -309,7 +309,7 @@ class Operations:
         zero = timer.zero
         # Of several faults, the timer and the pane may each follow another one.
         if injection is not None and injection.called is not None:
-            own = find_judged_incident(injection, injection.called, self._components.pipeline.judged)
+            own = find_diagnosed_incident(injection, injection.called, self._components.pipeline.diagnosed)
             incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
         run = self._diagnoser.find_run(incident)
         if run is not None and run.diagnosis is not None:

@@ -13,7 +13,7 @@ from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary,
 from console.model.client_stats import MIN_USUAL_INTERVALS, USUAL_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import Complaint
 
@@ -21,7 +21,7 @@ from .components import SessionResources
 from .operations import Operations
 
 CHECK_PERIOD_S = 5.0
-JUDGED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
+EVALUATED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
 MIN_UNCONNECTED_S = 10.0  # after the revert, if the client itself says that it has no connection
 WATCHED_S = 120.0  # after the revert
 
@@ -82,10 +82,10 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     """Return whether all components are well and clients still do next to nothing since a fault that has ended."""
     intervals = cluster.workload.intervals
     before = [i.ops for i in intervals if i.t < began][-USUAL_INTERVALS:]
-    after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - JUDGED_S)]
+    after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - EVALUATED_S)]
     if len(before) < MIN_USUAL_INTERVALS or not after or median(before) <= 0:
         return False
-    if not all(h.well for role in SERVER_ROLES for h in judge_components(cluster, role)):
+    if not all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role)):
         return False
     counters = cluster.workload.counters
     latest = Summary(counters.takes_s, counters.count or 0)

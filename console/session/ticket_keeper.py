@@ -14,10 +14,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from console.detect.crashes import list_incident_crashes
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster, name_vantage
-from console.model.cluster_level import Level, judge_level
+from console.model.cluster_level import Level, evaluate_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
 from console.model.incident import Incident
@@ -40,7 +40,7 @@ from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_l
 from .components import SessionResources
 from .diagnoser import RULES_AUTHOR
 from .tickets import Tickets
-from .verdict import find_judged_incident
+from .verdict import find_diagnosed_incident
 
 LOG = logging.getLogger(__name__)
 BEAT_S = 1.0  # while an incident is open or a change is unwritten
@@ -68,7 +68,7 @@ class TicketKeeper:
     """Keeps a ticket for each incident of a session; implements `Sink`.
 
     Args:
-        judged: Returns all incidents of the session with the rules' diagnosis.
+        diagnosed: Returns all incidents of the session with the rules' diagnosis.
         ticket_book: The tickets of the session, which it tells the incident of each.
     """
 
@@ -76,12 +76,12 @@ class TicketKeeper:
         self,
         components: SessionResources,
         ticket_book: Tickets,
-        judged: Callable[[], Sequence[JudgedIncident]],
+        diagnosed: Callable[[], Sequence[DiagnosedIncident]],
         tell: Callable[[SessionEvent], None],
     ) -> None:
         self._components = components
         self._ticket_book = ticket_book
-        self._judged = judged
+        self._diagnosed = diagnosed
         self._tell = tell
         self.who = ticket_book.who
         self.lab = ticket_book.lab
@@ -116,10 +116,12 @@ class TicketKeeper:
     async def run(self) -> None:
         """Write changes until cancelled."""
         while True:
-            judged = self._judged()
+            diagnosed = self._diagnosed()
             # An incident becomes sure with time, without an event.
-            ongoing = any(j.incident.ended is None for j in judged) or any(not w.ended for w in self._written.values())
-            pending = ongoing or self._failing or self._now() < MIN_HEALTHY_S or any(map(self._is_unwritten, judged))
+            ongoing = any(j.incident.ended is None for j in diagnosed) or any(
+                not w.ended for w in self._written.values()
+            )
+            pending = ongoing or self._failing or self._now() < MIN_HEALTHY_S or any(map(self._is_unwritten, diagnosed))
             try:
                 async with asyncio.timeout(BEAT_S if pending else OLD_CHECK_S):
                     await self._wake.wait()
@@ -155,9 +157,9 @@ class TicketKeeper:
         if self._components.db is None:
             return
         try:
-            for judged in self._judged():
-                if self._is_unwritten(judged) and (last or self._has_settled(judged)):
-                    await self._write_ticket(judged)
+            for diagnosed in self._diagnosed():
+                if self._is_unwritten(diagnosed) and (last or self._has_settled(diagnosed)):
+                    await self._write_ticket(diagnosed)
             await self._end_merged()
             await self._link_events()
             await self._end_old_tickets()
@@ -183,36 +185,36 @@ class TicketKeeper:
         """Return the wall time of a moment on the session clock."""
         return self._components.clock.wall() - (self._now() - t) / self._components.clock.speed
 
-    def _is_unwritten(self, judged: JudgedIncident) -> bool:
-        incident = judged.incident
-        diagnosis = judged.diagnosis
+    def _is_unwritten(self, diagnosed: DiagnosedIncident) -> bool:
+        incident = diagnosed.incident
+        diagnosis = diagnosed.diagnosis
         before = self._written.get(incident.id)
         if before is None:
             return incident.sure and not incident.flicker and diagnosis.severity != "info"
         if before.ended and self._ticket_book.incidents.get(before.ticket) != incident.id:
             return False  # a later occurrence has taken over its ticket
-        return before != self._build_written_state(before.ticket, judged)
+        return before != self._build_written_state(before.ticket, diagnosed)
 
-    def _has_settled(self, judged: JudgedIncident) -> bool:
+    def _has_settled(self, diagnosed: DiagnosedIncident) -> bool:
         """Return whether the cause can be named.
 
         A lowered memory limit without an effect may still end in an exit, and only a ticket of that name counts as
         downtime.
         """
-        incident = judged.incident
+        incident = diagnosed.incident
         is_limit_only = {f.symptom for f in incident.findings if f.alone} == {Symptom.MEMORY_LIMITED}
         return incident.ended is not None or (self._now() - incident.opened >= SETTLE_S and not is_limit_only)
 
-    def _build_written_state(self, ticket: str, judged: JudgedIncident) -> _WrittenState:
-        incident = judged.incident
-        diagnosis = judged.diagnosis
+    def _build_written_state(self, ticket: str, diagnosed: DiagnosedIncident) -> _WrittenState:
+        incident = diagnosed.incident
+        diagnosis = diagnosed.diagnosis
         seen = len(incident.findings)
         ended = incident.ended is not None
         return _WrittenState(ticket, seen, diagnosis.severity, diagnosis.fault, ended, diagnosis.is_over)
 
-    async def _write_ticket(self, judged: JudgedIncident) -> None:
+    async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:
         db = self._components.database
-        incident = judged.incident
+        incident = diagnosed.incident
         before = self._written.get(incident.id)
         component, symptom = identify_cause(incident)
         if before is not None:  # a ticket keeps its cause while more findings arrive
@@ -225,11 +227,11 @@ class TicketKeeper:
             mode=self._components.mode.value,
             component=component,
             symptom=symptom,
-            severity=judged.diagnosis.severity,
+            severity=diagnosed.diagnosis.severity,
             began_wall=self._to_wall_time(incident.began),
             now_wall=self._components.clock.wall(),
             evidence=_list_evidence(incident, self._components.pipeline.cluster),
-            diagnosis=_build_diagnosis_data("rules", judged.diagnosis),
+            diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
             record=str(recording.path) if recording is not None else "",
         )
         if not self._written:
@@ -238,7 +240,7 @@ class TicketKeeper:
         if incident.ended is not None:
             entry = self._describe_end(incident.began, incident.ended)
             await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)
-        self._written[incident.id] = self._build_written_state(name, judged)
+        self._written[incident.id] = self._build_written_state(name, diagnosed)
         self._ticket_book.incidents[name] = incident.id
 
     def _describe_end(self, began: float, ended: float) -> str:
@@ -251,7 +253,7 @@ class TicketKeeper:
 
     async def _end_merged(self) -> None:
         """Close the tickets of incidents that turned out to be part of another one."""
-        present = {j.incident.id for j in self._judged()}
+        present = {j.incident.id for j in self._diagnosed()}
         for merged_id in [i for i, w in self._written.items() if i not in present and not w.ended]:
             written = self._written[merged_id]
             self._written[merged_id] = replace(written, ended=True)
@@ -265,7 +267,7 @@ class TicketKeeper:
         """Add answers, revealed injections and ended runs to the tickets of their incidents."""
         db = self._components.database
         unwritten = {
-            j.incident.id for j in self._judged() if self._is_unwritten(j) and j.incident.id not in self._written
+            j.incident.id for j in self._diagnosed() if self._is_unwritten(j) and j.incident.id not in self._written
         }
         for run in list(self._answers):
             if run.incident in unwritten:
@@ -277,7 +279,7 @@ class TicketKeeper:
                 await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, told)
             self._answers.remove(run)
         for injection, began in list(self._revealed):
-            found = find_judged_incident(injection, began, self._judged())
+            found = find_diagnosed_incident(injection, began, self._diagnosed())
             if found is not None and found.incident.id in unwritten:
                 continue
             if found is not None and found.incident.id in self._written:
@@ -289,9 +291,9 @@ class TicketKeeper:
             self._revealed.remove((injection, began))
         while self._runs:
             name, began, ended = self._runs[0]
-            for judged in self._judged():
-                written = self._written.get(judged.incident.id)
-                if written is not None and began <= self._to_wall_time(judged.incident.began) <= ended:
+            for diagnosed in self._diagnosed():
+                written = self._written.get(diagnosed.incident.id)
+                if written is not None and began <= self._to_wall_time(diagnosed.incident.began) <= ended:
                     await tickets.link_ticket(db, self.who, written.ticket, run=name)
             self._runs.popleft()
 
@@ -299,9 +301,9 @@ class TicketKeeper:
         """Close the open tickets of consoles that are gone, if the cluster is healthy."""
         if self._now() < self._next_old_check:
             return
-        incidents = [j.incident for j in self._judged()]
+        incidents = [j.incident for j in self._diagnosed()]
         # Without an incident, orange only means that there is no load.
-        well = judge_level(self._components.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
+        well = evaluate_level(self._components.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
         if not well or any(i.ended is None and i.sure for i in incidents):
             return
         db = self._components.database
@@ -315,15 +317,15 @@ class TicketKeeper:
                 await tickets.record_end(db, self.who, ticket.id, now, "found healthy; the time of its end is unknown")
         self._next_old_check = self._now() + OLD_CHECK_S
 
-    async def describe_earlier_tickets(self, judged: JudgedIncident) -> tuple[str, ...]:
+    async def describe_earlier_tickets(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
         """Describe earlier tickets like this incident, for a diagnosis.
 
         Injected faults and notes, which may name them, are left out.
         """
         if self._components.db is None:
             return ()
-        component, symptom = identify_cause(judged.incident)
-        own = self._written.get(judged.incident.id)
+        component, symptom = identify_cause(diagnosed.incident)
+        own = self._written.get(diagnosed.incident.id)
         try:
             alike = await tickets.find_similar_tickets(self._components.db, self.lab, component, symptom)
         except StorageError:

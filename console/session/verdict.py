@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Diagnosis, DiagnosisScore
 from console.model.fault import Injection, Revert
 from console.model.incident import Finding, Incident
@@ -57,10 +57,12 @@ def list_affected_components(injection: Injection) -> set[str] | None:
     return None if is_anywhere else list_valid_components(injection.kind, injection.component)
 
 
-def find_judged_incident(injection: Injection, zero: float, judged: Sequence[JudgedIncident]) -> JudgedIncident | None:
+def find_diagnosed_incident(
+    injection: Injection, zero: float, diagnosed: Sequence[DiagnosedIncident]
+) -> DiagnosedIncident | None:
     """Return the incident of an injection made at `zero`, with its diagnosis."""
-    matched = match_incident(zero, list_affected_components(injection), [j.incident for j in judged])
-    return next((j for j in judged if j.incident is matched), None)
+    matched = match_incident(zero, list_affected_components(injection), [j.incident for j in diagnosed])
+    return next((j for j in diagnosed if j.incident is matched), None)
 
 
 def list_effect_times(zero: float, finding: Finding) -> list[float]:
@@ -115,20 +117,20 @@ def score_diagnosis(diagnosis: Diagnosis, revert: Revert, zero: float) -> Diagno
     )
 
 
-def score_injection(injection: Injection, revert: Revert, judged: Sequence[JudgedIncident]) -> tuple[str, str]:
+def score_injection(injection: Injection, revert: Revert, diagnosed: Sequence[DiagnosedIncident]) -> tuple[str, str]:
     """Return one line on how an injection was detected and diagnosed, and its tone."""
     if injection.called is None:
         return "", "info"
     zero = injection.called
-    judged_incident = find_judged_incident(injection, zero, judged)
-    if judged_incident is None:
+    diagnosed_incident = find_diagnosed_incident(injection, zero, diagnosed)
+    if diagnosed_incident is None:
         if is_usually_invisible(revert.kind):
             return f"{revert.kind} of {revert.component} was not detected: it usually has no visible effect", "info"
         if revert.kind == FaultWord.DNS:
             return f"dns of {revert.component} was not detected: it shows only when a name has to be resolved", "info"
         return f"missed: {revert.kind} of {revert.component} was not detected by any vantage point", "warn"
-    diagnosis = judged_incident.diagnosis
-    incident = judged_incident.incident
+    diagnosis = diagnosed_incident.diagnosis
+    incident = diagnosed_incident.incident
     first = max(zero, incident.opened, min(t for f in incident.findings for t in list_effect_times(zero, f))) - zero
     correct = is_correct_diagnosis(diagnosis.fault, revert.kind) and _is_component_correct(diagnosis, revert)
     what = f"{diagnosis.fault} of {diagnosis.component}"

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.own_process import calculate_beat_delay
 from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, watch_news
@@ -60,7 +60,7 @@ class RepositoryFeed:
             t = clock.now() - max(0.0, clock.wall() - event.at_wall) * clock.speed
             self._tell(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
 
-    async def list_changes_before(self, judged: JudgedIncident) -> tuple[str, ...]:
+    async def list_changes_before(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
         """Return the repository changes before an incident, as evidence.
 
         There are none in a blind session or while a fault is secret: a commit that names the drill would reveal it.
@@ -68,7 +68,7 @@ class RepositoryFeed:
         if self._components.db is None or self._components.embedded or self._has_secret():
             return ()
         clock = self._components.clock
-        began = clock.wall() - (clock.now() - judged.incident.began) / clock.speed
+        began = clock.wall() - (clock.now() - diagnosed.incident.began) / clock.speed
         try:
             found = await watch_news.list_events_before(self._components.db, began, RECENT_CHANGES_S)
         except StorageError:

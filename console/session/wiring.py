@@ -43,7 +43,7 @@ def build_session(components: SessionResources) -> Session:
     timeline = Timeline()
     sinks = Sinks(timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(components)
-    ticket_keeper = TicketKeeper(components, tickets, lambda: pipeline.judged, sinks.tell)
+    ticket_keeper = TicketKeeper(components, tickets, lambda: pipeline.diagnosed, sinks.tell)
     sinks.add_sink(ticket_keeper)
     _connect_recording(components, sinks)
 

@@ -23,7 +23,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_status import build_cluster_status
 from console.model.component import SERVER_ROLES, Role
 from console.model.component_health import list_components
-from console.model.consistency import CheckState, format_judgement
+from console.model.consistency import CheckState, format_analysis
 from console.model.crash import SILENT_END
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
@@ -173,7 +173,7 @@ class ClosingCard:
         checks = self._list_checks()
         facts = list[tuple[str, str]]()
         for check in checks:
-            facts.append(("data", self._hide_names(format_judgement(check.judgement))))
+            facts.append(("data", self._hide_names(format_analysis(check.analysis))))
             facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
         unchecked = [
             n for n, timer in self._faults.items() if not any(_is_partly_checked(check, timer) for check in checks)

@@ -259,7 +259,7 @@ class IntentRunner:
         dialog.show_preview(await live.check.preview(request))
 
     def start_check(self, request: CheckRequest) -> None:
-        """Start the consistency check; the session judges the request anew."""
+        """Start the consistency check; the session evaluates the request anew."""
         if (live := self._find_live()) is not None:
             self._start_worker(self._start_check(live, request), "start check")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.cluster import Cluster, Instance, PdStore, Probe
 from console.model.cluster_status import build_cluster_status
 from console.model.component import Role
-from console.model.component_health import Condition, judge_component, judge_components
+from console.model.component_health import Condition, evaluate_component, evaluate_components
 from console.model.component_status import FROZEN, ComponentStatus, LinkState
 from console.model.observation import Reach
 from console.model.view import View
@@ -91,7 +91,7 @@ def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
 
 def count_healthy_votes(name: str, cluster: Cluster) -> Span:
     """Return how many of the other members report this one as healthy: `2 of 2`. A lost one reports nothing."""
-    lost = {health.name for health in judge_components(cluster, Role.PD) if health.condition is Condition.LOST}
+    lost = {health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST}
     others = (member for other, member in cluster.members.items() if other != name and other not in lost)
     votes = [member.health[name] for member in others if name in member.health]
     if not votes:
@@ -130,7 +130,7 @@ def choose_glyph(view: View, name: str) -> Span:
         role = Role.PD
     else:
         role = view.cluster.instances[name].role if name in view.cluster.instances else Role.STORE
-    is_known = not status.is_unknown and judge_component(view.cluster, name, role).condition is Condition.WELL
+    is_known = not status.is_unknown and evaluate_component(view.cluster, name, role).condition is Condition.WELL
     return ("●", "ok") if is_known else ("○", "dim")
 
 

@@ -159,7 +159,7 @@ def test_help_names_no_limits_where_there_are_none() -> None:
 
 
 @pytest.mark.thorough
-def test_a_record_is_judged_as_json() -> None:
+def test_a_record_is_evaluated_as_json() -> None:
     result = run_console("replay", RECORD_PATH, "--json", "--reveal")
     assert result.returncode == 0, result.stderr
     answer = json.loads(result.stdout)

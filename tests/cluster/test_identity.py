@@ -10,7 +10,13 @@ from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
 from console.model.cluster_level import find_lost_majority
 from console.model.component import Role
-from console.model.component_health import Condition, judge_components, judge_member, list_components, list_failing
+from console.model.component_health import (
+    Condition,
+    evaluate_components,
+    evaluate_member,
+    list_components,
+    list_failing,
+)
 from console.model.observation import DOCKER, Observation
 from console.tikv.names import find_role
 
@@ -66,7 +72,7 @@ def test_the_process_at_an_address_is_the_store_that_was_built_there_last(former
 @pytest.mark.parametrize(("t", "condition"), [(20, Condition.UNKNOWN), (40, Condition.LOST)])
 def test_a_new_store_has_time_for_its_first_heartbeat(t: float, condition: Condition) -> None:
     lists = [observe_stores(at, (7, "db4:20160"), state="Down", last_heartbeat=None, regions=0) for at in (1, t)]
-    assert [health.condition for health in judge_components(fold_all(lists), Role.STORE)] == [condition]
+    assert [health.condition for health in evaluate_components(fold_all(lists), Role.STORE)] == [condition]
 
 
 def test_stores_by_address_are_joined_with_what_is_reached_there() -> None:
@@ -128,7 +134,7 @@ def test_members_by_what_pd_calls_them_and_where_they_are_reached() -> None:
     assert set(cluster.members) == {"pd0", "placement-a", "placement-b"}  # pd0 is the member that was asked
     view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd-0": True, "pd-1": False}})
     seen = fold_all([view], cluster)
-    assert judge_member(seen, "placement-b").condition is Condition.ILL
+    assert evaluate_member(seen, "placement-b").condition is Condition.ILL
     assert find_role(seen, "placement-b") is Role.PD
 
 
@@ -136,7 +142,7 @@ def test_who_cannot_be_asked_has_a_row_by_the_others_word() -> None:
     names = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
     view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd0": True, "pd1": True, "pd2": False}})
     cluster = fold_all([observe_members(1, names, "pd0"), view])
-    assert [h.condition for h in judge_components(cluster, Role.PD)][1:] == [Condition.WELL, Condition.ILL]
+    assert [h.condition for h in evaluate_components(cluster, Role.PD)][1:] == [Condition.WELL, Condition.ILL]
 
 
 @pytest.mark.parametrize(("name", "expected"), [("tikv9", Role.STORE), ("pd9", Role.PD), ("grafana", Role.OTHER)])

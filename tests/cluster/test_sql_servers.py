@@ -1,4 +1,4 @@
-"""TiDB and its companions: how they are found and judged, and the load by TiDB's counters."""
+"""TiDB and its companions: how they are found and evaluated, and the load by TiDB's counters."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster
 from console.model.cluster_level import list_reasons
 from console.model.component import Role
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.measures import measure_cluster
 from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
 from console.model.standing_trouble import list_notes
@@ -71,17 +71,17 @@ def test_a_death_is_an_incident_also_without_a_port(role: Role) -> None:
     pipeline = DiagnosisPipeline()
     for obs in (_list_container(role), Observation(5, "console", "tick", {})):
         pipeline.feed(obs)
-    assert [h.well for h in judge_components(pipeline.cluster, role)] == [True]
+    assert [h.well for h in evaluate_components(pipeline.cluster, role)] == [True]
     pipeline.feed(Observation(6, DOCKER, "event", build_instance_event("die", "", "a", 137)))
     pipeline.feed(Observation(8, "console", "tick", {}))
-    assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.judged] == [("a", "kill")]
+    assert [(j.incident.component, j.diagnosis.fault) for j in pipeline.diagnosed] == [("a", "kill")]
 
 
 def test_a_guessed_port_counts_only_after_its_first_answer() -> None:
     cluster, seen = fold(Cluster(), _list_container(Role.TIFLASH)), []
     for t, answer in enumerate((REFUSED, OK, REFUSED)):
         cluster = fold(cluster, Observation(t, "a", "status", answer))
-        seen += [h.well for h in judge_components(cluster, Role.TIFLASH)]
+        seen += [h.well for h in evaluate_components(cluster, Role.TIFLASH)]
     assert seen == [True, True, False]
 
 
@@ -101,7 +101,7 @@ def _list_in_etcd(t: float, **leases: bool) -> Observation:
 def test_without_a_platform_the_lease_in_pd_tells_life_and_death() -> None:
     cluster = fold(Cluster(), _list_in_etcd(1, tidb0=True, tidb1=False, node=True))
     assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
-    assert [(h.name, h.well) for h in judge_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
+    assert [(h.name, h.well) for h in evaluate_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
     assert list_notes(cluster) == ["PD remembers the SQL server tidb1, which no longer runs"]
     cluster = fold(cluster, _list_in_etcd(2, tidb0=False, tidb1=False, node=True))
     assert list_reasons(cluster, []) == ["tidb0 is lost: its lease in PD ended"]

@@ -1,4 +1,4 @@
-"""Generated and spoilt histories of registers, and two judges that share no code with the checker."""
+"""Generated and spoilt histories of registers, and two evaluates that share no code with the checker."""
 
 from __future__ import annotations
 

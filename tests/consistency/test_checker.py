@@ -1,4 +1,4 @@
-"""Test the checker against known verdicts and two other judges, and its evidence, budget and `not tested`."""
+"""Test the checker against known verdicts and two other evaluates, and its evidence, budget and `not tested`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def read_events(events: Any, folder: Path) -> History:
 @pytest.mark.skipif(not KNOWN_HISTORIES, reason="CHAOS_KNOWN_HISTORIES names no folder of histories")
 def test_jepsens_histories_of_etcd_get_their_known_verdicts() -> None:
     known = json.loads(Path(KNOWN_HISTORIES, "verdicts.json").read_text())
-    verdicts = {name: History(Path(KNOWN_HISTORIES, name), Model.REGISTER).judge().verdict for name in known}
+    verdicts = {name: History(Path(KNOWN_HISTORIES, name), Model.REGISTER).evaluate().verdict for name in known}
     assert len(verdicts) == 102
     assert verdicts == {name: Verdict.VALID if is_valid else Verdict.VIOLATED for name, is_valid in known.items()}
 
@@ -41,10 +41,10 @@ def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
     verdicts = Counter[Verdict]()
     for seed in range(1000):
         history = read_events(generate_case(seed, 8), tmp_path)
-        judgement = history.judge()
-        verdicts[judgement.verdict] += 1
-        assert (judgement.verdict is not Verdict.VIOLATED) == has_order(history.operations), seed
-        assert not judgement.evidence or not has_order(judgement.evidence), seed
+        analysis = history.evaluate()
+        verdicts[analysis.verdict] += 1
+        assert (analysis.verdict is not Verdict.VIOLATED) == has_order(history.operations), seed
+        assert not analysis.evidence or not has_order(analysis.evidence), seed
     assert min(verdicts[Verdict.VALID], verdicts[Verdict.VIOLATED]) > 200
     assert not verdicts[Verdict.UNKNOWN]
 
@@ -57,10 +57,10 @@ def test_it_agrees_with_porcupine(tmp_path: Path) -> None:
     text = "".join(format_lines(events) + END_OF_HISTORY for events in cases)
     answers = subprocess.run([porcupine], input=text, capture_output=True, text=True, check=True).stdout.split()
     for seed, (events, answer) in enumerate(zip(cases, answers, strict=True)):
-        judgement = read_events(events, tmp_path).judge()
+        analysis = read_events(events, tmp_path).evaluate()
         expected = (Verdict.VALID, Verdict.NOT_TESTED) if answer == "true" else (Verdict.VIOLATED,)
-        assert judgement.verdict in expected, seed
-        assert len(judgement.evidence) <= 8, seed
+        assert analysis.verdict in expected, seed
+        assert len(analysis.evidence) <= 8, seed
     assert min(Counter(answers).values()) > 600
 
 
@@ -76,9 +76,9 @@ def test_a_stale_read_is_cut_down_to_three_operations_and_told_in_a_sentence() -
         Operation(2, "write", 44, DONE, 11.8, 11.9),
         Operation(3, "read", 41, DONE, 12.4, 12.5, node="tikv2"),
     )
-    judgement = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, 13, 14)], Model.REGISTER)
-    assert judgement.evidence == evidence
-    assert judgement.reason == (
+    analysis = check_history([*noise, *evidence, Operation(4, "read", 44, DONE, 13, 14)], Model.REGISTER)
+    assert analysis.evidence == evidence
+    assert analysis.reason == (
         "Client 3 read 41 from tikv2 at 12.4 s, although the write of 44 was acknowledged at 11.9 s."
     )
 
@@ -99,9 +99,9 @@ def test_a_stale_read_is_cut_down_to_three_operations_and_told_in_a_sentence() -
     ],
 )
 def test_each_kind_of_violation_has_its_sentence(rows: list[Any], reason: str) -> None:
-    judgement = check_history(build_operations(*rows), Model.REGISTER)
-    assert judgement.verdict is Verdict.VIOLATED
-    assert reason in judgement.reason
+    analysis = check_history(build_operations(*rows), Model.REGISTER)
+    assert analysis.verdict is Verdict.VIOLATED
+    assert reason in analysis.reason
 
 
 @pytest.mark.parametrize(

@@ -151,7 +151,7 @@ def test_the_folder_of_a_run_stands_for_its_one_history(tmp_path: Path, capsys: 
     assert check_folder() == (1, f"checking {tmp_path}/history.edn\n")
 
 
-def test_a_written_history_is_judged_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
+def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
     with HistoryWriter(tmp_path / "own.jsonl") as writer:
         for operation in (
             Operation(3, "write", 40, Ending.UNKNOWN, 1.0, 2.0, "r1"),

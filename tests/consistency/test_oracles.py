@@ -47,7 +47,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         order = build_order(lab, db.path, Settings(), "run", spec.stores)
         running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90))
         states = running.follow_states()
-        while (await anext(states)).judgement.checked < 20:
+        while (await anext(states)).analysis.checked < 20:
             continue
         names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(act, ("tikv1",))
         revert = ACT_BY_NAME[act](lab.advance_world(), [world.find_container(name) for name in names], 1.0)
@@ -101,7 +101,7 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
     (found,) = (result for result in state.oracles if result.violations != 0)
     assert (found.oracle, bool(found.violations)) == (oracle, True)
     assert words in found.message
-    assert state.judgement.verdict is Verdict.VALID
+    assert state.analysis.verdict is Verdict.VALID
 
 
 @pytest.mark.thorough

@@ -49,17 +49,15 @@ async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
         try:
             check = session.consistency
             assert await check.start(CheckRequest()) == ""
-            assert await session.wait_until(
-                lambda: bool(check.state and check.state.judgement.checked > 50), PATIENCE_S
-            )
+            assert await session.wait_until(lambda: bool(check.state and check.state.analysis.checked > 50), PATIENCE_S)
             assert count_keys(server) > 0
             state = await check.stop()
         finally:
             await session.close("the test is over")
         assert state is not None
-        assert (state.judgement.verdict, state.trouble, count_keys(server)) == (Verdict.VALID, "", 0)
+        assert (state.analysis.verdict, state.trouble, count_keys(server)) == (Verdict.VALID, "", 0)
     done = list_done_events(Path(state.history))
-    assert len(done) == state.judgement.checked
+    assert len(done) == state.analysis.checked
     assert {event["node"] for event in done} == {"tikv0", "tikv1", "tikv2"}
 
 

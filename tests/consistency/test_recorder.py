@@ -60,7 +60,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         ticking = asyncio.create_task(keep_advancing(lab))
         running = WorldRecorder(lab, db, build_order(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
         states = running.follow_states()
-        while (await anext(states)).judgement.checked < 2 * MIN_TESTED_OPERATIONS:
+        while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
         targets = [world.find_container(name) for name in TARGETS_BY_ACT.get(act, ("tikv1",))]
         revert = ACT_BY_NAME[act](lab.advance_world(), targets, 1.0)
@@ -81,21 +81,21 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
 @pytest.mark.thorough
 @pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
-    judgement = check(act)[0].judgement
-    assert (judgement.verdict, judgement.reason) == (Verdict.VALID, "")
-    assert judgement.checked > MIN_TESTED_OPERATIONS
+    analysis = check(act)[0].analysis
+    assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
+    assert analysis.checked > MIN_TESTED_OPERATIONS
 
 
 @pytest.mark.thorough
 def test_disks_that_lie_together_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(TARGETS_BY_ACT, FaultWord.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
-    assert check(FaultWord.LYING_DISK)[0].judgement.verdict is Verdict.VIOLATED
+    assert check(FaultWord.LYING_DISK)[0].analysis.verdict is Verdict.VIOLATED
 
 
 @pytest.mark.thorough
 def test_a_leader_that_is_cut_off_leaves_writes_unknown_until_the_election(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS)
-    assert state.judgement.unknown > 0
+    assert state.analysis.unknown > 0
     assert 8 < state.longest_gap_s < FAULT_S  # virtual seconds
 
 
@@ -104,7 +104,7 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
     state, world = check("nothing", stores=5, regions=20)
     ours = [r for r in world.raft.regions.values() if r.start.startswith(b"chaos") and r.end.startswith(b"chaos")]
     assert sorted(region.leader for region in ours) == sorted(world.stores)
-    assert (state.judgement.verdict, state.judgement.unknown) == (Verdict.VALID, 0)
+    assert (state.analysis.verdict, state.analysis.unknown) == (Verdict.VALID, 0)
 
 
 @pytest.mark.thorough
@@ -118,10 +118,10 @@ def test_each_of_five_stores_leads_a_range(check: Check) -> None:
     ],
 )
 def test_a_planted_bug_is_found(check: Check, bug: PlantedBug, act: str, said: str) -> None:
-    judgement = check(act, bug=bug)[0].judgement
-    assert judgement.verdict is Verdict.VIOLATED
-    assert said in judgement.reason
-    assert 1 <= len(judgement.evidence) <= 5
+    analysis = check(act, bug=bug)[0].analysis
+    assert analysis.verdict is Verdict.VIOLATED
+    assert said in analysis.reason
+    assert 1 <= len(analysis.evidence) <= 5
 
 
 def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
@@ -151,9 +151,9 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
 @pytest.mark.thorough
 def test_stale_reads_are_caught(check: Check) -> None:
     state, _ = check(FaultWord.ISOLATE_PEERS, is_stale=True)
-    assert state.judgement.verdict is Verdict.VIOLATED
-    assert state.judgement.evidence[-1].function == "read"
-    assert state.violated_at == max(operation.ended for operation in state.judgement.evidence)
+    assert state.analysis.verdict is Verdict.VIOLATED
+    assert state.analysis.evidence[-1].function == "read"
+    assert state.violated_at == max(operation.ended for operation in state.analysis.evidence)
 
 
 @pytest.mark.thorough
@@ -249,9 +249,9 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
             return await check.stop()
 
     monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
-    judgement = run_in_virtual_time(play()).judgement
-    assert judgement.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
-    assert ("pause on tikv0 met no operation" in judgement.reason) is not may_lead
+    analysis = run_in_virtual_time(play()).analysis
+    assert analysis.verdict is (Verdict.VALID if may_lead else Verdict.NOT_TESTED)
+    assert ("pause on tikv0 met no operation" in analysis.reason) is not may_lead
 
 
 def test_a_scan_that_failed_is_no_empty_set(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -62,7 +62,7 @@ def test_a_writer_ends_with_one_line_and_no_verdict(
         db = Database.open_in_memory(tmp_path)
         if writer == "check":
             states = WorldRecorder(lab, db, order_check(lab, db)).follow_states()
-            while (await anext(states)).judgement.checked < 30:
+            while (await anext(states)).analysis.checked < 30:
                 continue
         else:
             states = WorldLoad(lab, db, LoadOrder(**asdict(order_check(lab, db)), rate=20, records=9)).follow_states()
@@ -77,7 +77,7 @@ def test_a_writer_ends_with_one_line_and_no_verdict(
     last = run_in_world(play)
     assert last.trouble.startswith("the cluster was replaced")
     assert last.trouble.count("replaced") == 1
-    assert writer == "load" or last.judgement.verdict is Verdict.NOT_TESTED
+    assert writer == "load" or last.analysis.verdict is Verdict.NOT_TESTED
 
 
 def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:

@@ -135,7 +135,7 @@ def run_check(folder: Path, server: SqlStandIn) -> CheckState:
         running = WorldRecorder(lab, db, order)
         ticking = asyncio.create_task(keep_advancing(lab))
         states = running.follow_states()
-        while (await anext(states)).judgement.checked < 300:
+        while (await anext(states)).analysis.checked < 300:
             continue
         assert [row["parts"] for row in await db.fetch_rows("SELECT parts FROM check_keys")] == [0]
         running.stop()
@@ -152,8 +152,8 @@ def run_check(folder: Path, server: SqlStandIn) -> CheckState:
 
 def test_a_sound_database_passes_with_three_histories_and_is_dropped(server: SqlStandIn, tmp_path: Path) -> None:
     state = run_check(tmp_path, server)
-    verdicts = [History(next(tmp_path.rglob(f"{model}.jsonl")), model).judge().verdict for model in Model]
-    assert [state.judgement.verdict, *verdicts] == [Verdict.VALID] * 4
+    verdicts = [History(next(tmp_path.rglob(f"{model}.jsonl")), model).evaluate().verdict for model in Model]
+    assert [state.analysis.verdict, *verdicts] == [Verdict.VALID] * 4
 
 
 @pytest.mark.thorough
@@ -166,9 +166,9 @@ def test_a_sound_database_passes_with_three_histories_and_is_dropped(server: Sql
 )
 def test_a_planted_bug_is_found(server: SqlStandIn, tmp_path: Path, statement: str, planted: str, reason: str) -> None:
     server.intercept = lambda given: given.replace(statement, planted)
-    judgement = run_check(tmp_path, server).judgement
-    assert judgement.verdict is Verdict.VIOLATED
-    assert reason in judgement.reason
+    analysis = run_check(tmp_path, server).analysis
+    assert analysis.verdict is Verdict.VIOLATED
+    assert reason in analysis.reason
 
 
 @pytest.mark.parametrize(
@@ -240,9 +240,9 @@ def write_reads(path: Path, *balances: Any) -> Path:
     ],
 )
 def test_a_bank_keeps_its_accounts_and_overdraws_none(tmp_path: Path, second: Any, reason: str) -> None:
-    judgement = History(write_reads(tmp_path / "h", {"0": 5, "1": 5}, second), Model.BANK).judge()
-    assert judgement.verdict is (Verdict.VIOLATED if reason else Verdict.VALID)
-    assert reason in judgement.reason
+    analysis = History(write_reads(tmp_path / "h", {"0": 5, "1": 5}, second), Model.BANK).evaluate()
+    assert analysis.verdict is (Verdict.VIOLATED if reason else Verdict.VALID)
+    assert reason in analysis.reason
 
 
 @pytest.mark.parametrize("value", [None, 7, [1, 2], {"0": "five"}, {"0": 2**70}])

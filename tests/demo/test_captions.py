@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from console.demo.captions import describe_detection, describe_explanations, summarize_demo
-from console.model.consistency import CheckState, Judgement, Verdict
+from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_outcome import FaultOutcome
 from console.model.view import Timer
 
@@ -35,10 +35,10 @@ def test_the_moment_says_that_pd_cannot_notice_a_kind() -> None:
     [
         (None, "the data was not checked"),
         (CheckState("c"), "the check has no verdict"),
-        (CheckState("c", judgement=Judgement(Verdict.VALID)), "the check found no lost or wrong data"),
-        (CheckState("c", judgement=Judgement(Verdict.VIOLATED)), "the check found a violation"),
+        (CheckState("c", analysis=Analysis(Verdict.VALID)), "the check found no lost or wrong data"),
+        (CheckState("c", analysis=Analysis(Verdict.VIOLATED)), "the check found a violation"),
         (
-            CheckState("c", judgement=Judgement(Verdict.VIOLATED), was_stale=True),
+            CheckState("c", analysis=Analysis(Verdict.VIOLATED), was_stale=True),
             "the check caught the stale reads that it had asked for",
         ),
     ],

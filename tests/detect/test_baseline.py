@@ -15,7 +15,7 @@ FALL = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
 RISE = Tuning(ratio=3.0, least=8.0)
 
 
-def judge_values(tuning: Tuning, values: list[float]) -> tuple[Baseline, list[bool]]:
+def evaluate_values(tuning: Tuning, values: list[float]) -> tuple[Baseline, list[bool]]:
     """Return the baseline after one value a second, and whether each left the series unusual."""
     series = Baseline(tuning)
     return series, [series.add_value(t, value) for t, value in enumerate(values)]
@@ -28,13 +28,13 @@ def draw_noise(seed: int, n: int, level: float, spread: float = 0.15) -> list[fl
 
 @pytest.mark.parametrize("seed", range(5))
 def test_an_hour_of_noise_is_never_unusual(seed: int) -> None:
-    assert not any(judge_values(FALL, draw_noise(seed, 3600, 3000, spread=0.25))[1])
+    assert not any(evaluate_values(FALL, draw_noise(seed, 3600, 3000, spread=0.25))[1])
 
 
 @pytest.mark.thorough
 @given(st.integers(0, 1000), st.floats(1, 1e6))
 def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> None:
-    series, unusual = judge_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))
+    series, unusual = evaluate_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))
     assert unusual.index(True) == 60 + FALL.run - 1
     assert series.since == 60
     assert series.usual == pytest.approx(level, rel=0.1), "the usual level is from before the fall"
@@ -42,25 +42,25 @@ def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> No
 
 
 def test_it_ends_with_the_first_of_the_usual_values() -> None:
-    series, unusual = judge_values(FALL, [100] * 30 + [10] * 30 + [100] * 3)
+    series, unusual = evaluate_values(FALL, [100] * 30 + [10] * 30 + [100] * 3)
     assert unusual[-3:] == [True, True, False]
     assert series.since == 60
 
 
 def test_nothing_is_unusual_before_the_warm_up() -> None:
-    assert not any(judge_values(RISE, [1, 1, 500])[1])
+    assert not any(evaluate_values(RISE, [1, 1, 500])[1])
 
 
 @pytest.mark.parametrize(("usual", "then", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
 def test_a_value_needs_both_the_ratio_and_the_difference(usual: float, then: float, is_unusual: bool) -> None:
-    assert judge_values(RISE, [usual] * 10 + [then])[0].is_unusual is is_unusual
+    assert evaluate_values(RISE, [usual] * 10 + [then])[0].is_unusual is is_unusual
 
 
 @pytest.mark.parametrize(("then", "is_extreme"), [(50, False), (100, True)])
 def test_extreme_is_the_ratio_twice_over(then: float, is_extreme: bool) -> None:
-    assert judge_values(RISE, [10] * 10 + [then])[0].is_extreme is is_extreme
+    assert evaluate_values(RISE, [10] * 10 + [then])[0].is_extreme is is_extreme
 
 
 @pytest.mark.parametrize(("tuning", "then", "is_unusual"), [(FALL, 10, False), (RISE, 1000, True)])
 def test_only_a_series_that_adapts_gets_used_to_a_level(tuning: Tuning, then: float, is_unusual: bool) -> None:
-    assert judge_values(tuning, [100] * 30 + [then] * int(NEW_NORMAL_S + 30))[0].is_unusual is is_unusual
+    assert evaluate_values(tuning, [100] * 30 + [then] * int(NEW_NORMAL_S + 30))[0].is_unusual is is_unusual

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from console.detect import Detection
-from console.model.cluster_level import Level, judge_level
+from console.model.cluster_level import Level, evaluate_level
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
@@ -63,7 +63,7 @@ def test_a_silence_of_a_moment_that_nobody_else_felt_is_a_flicker(well: tuple[De
     del stream.broken["tikv1", "status"]
     found = feed_all(detection, stream.run(41.75, 55))
     assert all(i.flicker for i in found), [f.text for i in found for f in i.findings]
-    assert judge_level(detection.cluster, found) is Level.GREEN
+    assert evaluate_level(detection.cluster, found) is Level.GREEN
 
 
 @pytest.mark.thorough
@@ -84,7 +84,7 @@ def test_an_engine_that_went_away_is_no_cluster_that_went_away(well: tuple[Detec
     stream.broken["docker", "containers"] = None
     lost = Observation(45.0, "console", "source/docker events", {"ok": False, "error": "the event stream ended"})
     assert feed_all(detection, [lost, *add_direct_answers(45, 70)]) == ()
-    assert judge_level(detection.cluster, ()) is not Level.RED
+    assert evaluate_level(detection.cluster, ()) is not Level.RED
 
 
 @pytest.mark.parametrize("empty", ["0B", "0 B", "0"])
@@ -114,7 +114,7 @@ def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, S
     del stream.broken["tikv1", "status"]
     found = feed_all(detection, stream.run(50, 200))
     assert [(i.component, i.ended) for i in found] == [("tikv1", 50), ("cluster", None)]
-    assert judge_level(detection.cluster, found) in (Level.ORANGE, Level.RED)
+    assert evaluate_level(detection.cluster, found) in (Level.ORANGE, Level.RED)
 
 
 @pytest.mark.thorough

@@ -73,7 +73,7 @@ def format_card(pipeline: DiagnosisPipeline, *timers: Timer) -> str:
 )
 def test_an_end_is_named_by_its_status_and_its_log(name: str, code: int | None, how: dict, fault: str) -> None:
     pipeline = end_server(name, code, **how)
-    assert [judged.diagnosis.fault for judged in pipeline.judged] == [fault]
+    assert [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed] == [fault]
     assert count_crashes(pipeline) == (fault == "crash")
     assert ("none was seen" in format_card(pipeline)) == (fault != "crash")
 
@@ -84,9 +84,9 @@ def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
 
 def test_an_end_without_a_status_is_not_surely_a_kill() -> None:
     pipeline = end_server("tikv1", None, reason=SILENT_END)
-    (judged,) = pipeline.judged
-    assert [hypothesis.fault for hypothesis in judged.diagnosis.hypotheses] == ["kill", "crash"]
-    assert judged.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
+    (diagnosed,) = pipeline.diagnosed
+    assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]
+    assert diagnosed.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
     assert "not excluded: tikv1" in format_card(pipeline)
-    injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=judged.incident.id)
+    injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=diagnosed.incident.id)
     assert "none was seen" in format_card(pipeline, injected)

@@ -18,7 +18,7 @@ def test_a_jump_is_no_incident(ahead: float) -> None:
     stream.clock_jump = (JUMP_AT, ahead)
     for observation in stream.run(0, JUMP_AT + 60):
         pipeline.feed(observation)
-    assert not pipeline.judged
+    assert not pipeline.diagnosed
 
 
 @pytest.mark.thorough
@@ -28,4 +28,4 @@ def test_a_store_that_is_lost_during_the_jump_is_found() -> None:
     stream.stopped_beats["tikv1"] = JUMP_AT
     for observation in stream.run(0, JUMP_AT + 30):
         pipeline.feed(observation)
-    assert [j.diagnosis.component for j in pipeline.judged] == ["tikv1"]
+    assert [j.diagnosis.component for j in pipeline.diagnosed] == ["tikv1"]

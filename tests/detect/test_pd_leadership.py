@@ -25,22 +25,22 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, each_s:
 def test_it_is_one_incident_that_says_who_led(each_s: int, changes: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "0120102", each_s)
-    lasting = [j for j in pipeline.judged if j.incident.ended is None]
+    lasting = [j for j in pipeline.diagnosed if j.incident.ended is None]
     assert [(j.diagnosis.fault, j.diagnosis.component) for j in lasting] == [(FaultWord.UNSTABLE_LEADER, "pd")]
     narrative = lasting[0].diagnosis.narrative
     assert "pd0, pd1" in narrative
     assert f"changed {changes} times" in narrative, "the explanation keeps up with the last five minutes"
-    opened = len(pipeline.judged)
+    opened = len(pipeline.diagnosed)
     run_terms(stream, pipeline, "2" * 13, 10, int(end))
-    assert all(j.incident.ended is not None for j in pipeline.judged), "two minutes without a change"
-    assert len(pipeline.judged) == opened
+    assert all(j.incident.ended is not None for j in pipeline.diagnosed), "two minutes without a change"
+    assert len(pipeline.diagnosed) == opened
 
 
 @pytest.mark.thorough
 def test_three_changes_are_no_instability() -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     run_terms(stream, pipeline, "01200000", 30)
-    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.judged}
+    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
 @pytest.mark.thorough
@@ -55,7 +55,7 @@ def test_a_change_after_a_failure_has_that_cause() -> None:
         start = int(run_terms(stream, pipeline, f"{next_leader}", 8, start))
         stream.broken.clear()
         start = int(run_terms(stream, pipeline, f"{next_leader}", 14, start))
-    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.judged}
+    assert FaultWord.UNSTABLE_LEADER not in {j.diagnosis.fault for j in pipeline.diagnosed}
 
 
 @pytest.mark.thorough
@@ -64,8 +64,8 @@ def test_the_way_back_belongs_to_a_transfer(away_s: int, transfers: int) -> None
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "1", away_s, int(run_terms(stream, pipeline, "0", 20)))
     run_terms(stream, pipeline, "0", 20, int(end))
-    assert [j.diagnosis.fault for j in pipeline.judged] == [FaultWord.LEADER_TRANSFER] * transfers
-    assert pipeline.judged[0].diagnosis.component == "pd0"
+    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultWord.LEADER_TRANSFER] * transfers
+    assert pipeline.diagnosed[0].diagnosis.component == "pd0"
 
 
 def test_a_late_answer_that_names_the_old_leader_is_no_change() -> None:
@@ -76,4 +76,4 @@ def test_a_late_answer_that_names_the_old_leader_is_no_change() -> None:
     stream.broken.clear()
     run_terms(stream, pipeline, "1", 20, 42)
     assert pipeline.cluster.leader_since == 40
-    assert [j.diagnosis.fault for j in pipeline.judged] == [FaultWord.LEADER_TRANSFER]
+    assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultWord.LEADER_TRANSFER]

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
 
 from .builders import OK_ANSWER, REFUSED_ANSWER, STORES, Stream, build_event
@@ -56,9 +56,9 @@ def feed_all(watch: DiagnosisPipeline, observations: Iterable[Observation]) -> N
         watch.feed(obs)
 
 
-def get_only(watch: DiagnosisPipeline) -> JudgedIncident:
-    assert len(watch.judged) == 1, [(j.diagnosis.fault, j.incident.components) for j in watch.judged]
-    return watch.judged[0]
+def get_only(watch: DiagnosisPipeline) -> DiagnosedIncident:
+    assert len(watch.diagnosed) == 1, [(j.diagnosis.fault, j.incident.components) for j in watch.diagnosed]
+    return watch.diagnosed[0]
 
 
 def get_diagnosis(watch: DiagnosisPipeline) -> tuple[str, str]:
@@ -126,9 +126,9 @@ def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
         feed_all(watch, restart_store(stream, name, 30.0 + 25 * n))
-    told = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.judged]
+    told = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.diagnosed]
     assert told == [("restart", name, "info") for name in STORES]
-    assert watch.judged[-1].incident.restarted_before == ("tikv0", "tikv1")
+    assert watch.diagnosed[-1].incident.restarted_before == ("tikv0", "tikv1")
 
 
 @pytest.mark.thorough
@@ -140,7 +140,7 @@ def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() 
     feed_all(watch, stream.observe_at(54.75))
     del stream.broken["tikv1", "status"]
     feed_all(watch, restart_store(stream, "tikv1", 55.0))
-    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in watch.judged] == [
+    assert [(j.diagnosis.fault, j.incident.restarted_before) for j in watch.diagnosed] == [
         ("restart", ()),
         ("restart", ("tikv0",)),
     ]
@@ -152,8 +152,8 @@ def test_crashes_one_after_the_other_are_no_rolling_restart() -> None:
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
         feed_all(watch, restart_store(stream, name, 30.0 + 25 * n, code="137"))
-    assert len(watch.judged) == 3
-    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in watch.judged)
+    assert len(watch.diagnosed) == 3
+    assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in watch.diagnosed)
 
 
 def test_when_we_stood_still_nobody_is_blamed() -> None:
@@ -165,7 +165,7 @@ def test_when_we_stood_still_nobody_is_blamed() -> None:
     )
     feed_all(watch, [Observation(36.0, n, "status", late) for n in STORES])
     feed_all(watch, stream.run(36.25, 60))
-    assert watch.judged == ()
+    assert watch.diagnosed == ()
 
 
 def test_limits_at_zero_are_scheduling_stopped_and_their_return_ends_it() -> None:

@@ -9,7 +9,7 @@ import pytest
 from console.detect import Detection
 from console.diagnose.evidence import gather_evidence
 from console.diagnose.signatures import Clue
-from console.model.component_health import judge_store
+from console.model.component_health import evaluate_store
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
@@ -79,7 +79,7 @@ def test_a_store_that_works_may_take_long_for_its_metrics(
 ) -> None:
     detection = observe_minute(lambda t: t > 45, is_heard=is_heard, cpu_share=cpu_share)
     assert (Symptom.SILENT in list_symptoms(detection)) is is_lost
-    assert judge_store(detection.cluster, "tikv1").failing is is_lost
+    assert evaluate_store(detection.cluster, "tikv1").failing is is_lost
 
 
 @pytest.mark.thorough
@@ -92,7 +92,7 @@ def test_a_flapping_link_is_seen_however_slow_the_usual_answers_are(usual_ms: fl
 @pytest.mark.parametrize(("since", "is_lost"), [(57, False), (45, True)])
 def test_the_health_of_the_store_agrees_with_the_incidents(since: int, is_lost: bool) -> None:
     detection = observe_minute(lambda t: t >= since)
-    assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
+    assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
 
 
 @pytest.mark.thorough
@@ -123,7 +123,7 @@ def test_a_store_that_has_answered_may_wait_for_its_first_scrape(silent: range, 
         detection.feed(Observation(t, "console", "host", {"pressure": 95.0}))
         for obs in stream.run(t, t + 1):
             detection.feed(obs)
-    assert judge_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
+    assert evaluate_store(detection.cluster, "tikv1").failing is bool(detection.incidents) is is_lost
 
 
 def test_a_death_during_a_scrape_is_not_dated_by_the_scrape() -> None:

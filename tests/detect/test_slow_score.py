@@ -35,7 +35,7 @@ def report_scores(t: float, *scores: int, appends: float | None = None) -> Clust
     return Cluster(t=t, stores=stores, members={"pd0": Member("pd0")}, probes=probes)
 
 
-def judge_scores(*clusters: Cluster) -> Finding | None:
+def evaluate_scores(*clusters: Cluster) -> Finding | None:
     detector, ledger = SlowScoreDetector(), Ledger()
     for cluster in clusters:
         run_detector(detector, ledger, cluster)
@@ -44,30 +44,31 @@ def judge_scores(*clusters: Cluster) -> Finding | None:
 
 def test_a_score_that_rises_is_a_slow_disk_and_one_that_falls_is_over() -> None:
     rising = [report_scores(10.0 * n, 1, score, 1) for n, score in enumerate((1, 8, 64))]
-    finding = judge_scores(*rising)
+    finding = evaluate_scores(*rising)
     assert finding is not None
     assert finding.alone
-    assert judge_scores(*rising, *(report_scores(30.0 + 10 * n, 1, 61 - 3 * n, 1) for n in range(3))) is None
+    assert evaluate_scores(*rising, *(report_scores(30.0 + 10 * n, 1, 61 - 3 * n, 1) for n in range(3))) is None
 
 
 def test_the_first_score_of_a_session_may_be_old() -> None:
-    assert judge_scores(report_scores(0, 1, 97, 1), report_scores(10, 1, 94, 1)) is None
+    assert evaluate_scores(report_scores(0, 1, 97, 1), report_scores(10, 1, 94, 1)) is None
 
 
 def test_a_store_that_appends_as_usual_has_a_healthy_disk() -> None:
     assert (
-        judge_scores(*(report_scores(10.0 * n, 1, score, 1, appends=70) for n, score in enumerate((1, 8, 64)))) is None
+        evaluate_scores(*(report_scores(10.0 * n, 1, score, 1, appends=70) for n, score in enumerate((1, 8, 64))))
+        is None
     )
 
 
 def test_scores_that_rise_together_come_from_the_host() -> None:
-    assert judge_scores(report_scores(0, 1, 1, 1), report_scores(10, 8, 9, 16)) is None
+    assert evaluate_scores(report_scores(0, 1, 1, 1), report_scores(10, 8, 9, 16)) is None
 
 
 @pytest.mark.parametrize(("before", "alone"), [(1, True), (82, False)])
 def test_a_score_that_was_high_already_needs_a_second_signal(before: int, alone: bool) -> None:
     clusters = [report_scores(10.0 * n, 1, before, 1, appends=0) for n in range(5)]
-    finding = judge_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
+    finding = evaluate_scores(*clusters, report_scores(50, 1, 97, 1, appends=0))
     assert finding is not None
     assert finding.alone is alone
 
@@ -76,14 +77,14 @@ def test_a_score_that_was_high_already_needs_a_second_signal(before: int, alone:
 def test_the_score_of_a_store_without_time_for_its_metrics_needs_a_second_signal(pressure: float, alone: bool) -> None:
     before, later = report_scores(10, 1, 1, 1, appends=70), report_scores(30, 1, 85, 1)
     stores = {name: replace(s, metrics=before.stores[name].metrics) for name, s in later.stores.items()}
-    finding = judge_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
+    finding = evaluate_scores(before, replace(later, stores=stores, observer=Observer(pressure=pressure)))
     assert finding is not None
     assert finding.alone is alone
 
 
 @pytest.mark.parametrize(("pressure", "alone"), [(5.0, True), (95.0, False)])
 def test_a_score_that_rises_before_the_first_scrape_waits_for_it(pressure: float, alone: bool) -> None:
-    finding = judge_scores(
+    finding = evaluate_scores(
         report_scores(0, 1, 1, 1), replace(report_scores(10, 1, 8, 1), observer=Observer(pressure=pressure))
     )
     assert finding is not None
@@ -135,4 +136,4 @@ def test_a_disk_that_was_slow_from_the_start_is_told_by_the_others(append_ms: fl
             stores[name] = replace(store, metrics=StoreMetrics(t, {"append_n": 1.0}, rates))
         return replace(cluster, stores=stores)
 
-    assert (judge_scores(report(0, 1), report(10, 16)) is not None) == is_found
+    assert (evaluate_scores(report(0, 1), report(10, 16)) is not None) == is_found

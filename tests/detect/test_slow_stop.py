@@ -14,7 +14,7 @@ pytestmark = pytest.mark.thorough
 ASKED, EXITED = 40.0, 65.0
 
 
-def judge_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[str, float]:
+def evaluate_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[str, float]:
     """Return the diagnosis and the beginning for a store that gets a signal, and exits 25 s later."""
     pipeline, stream = DiagnosisPipeline(blind=blind), Stream()
     seen: list[Observation] = [*stream.run(0, ASKED), build_event(ASKED, "kill", "tikv1", signal=signal)]
@@ -22,18 +22,18 @@ def judge_exit(signal: str, exit_code: str, *, blind: bool = False) -> tuple[str
     stream.states["tikv1"], stream.broken["tikv1", "status"] = "exited", REFUSED_ANSWER
     for obs in (*seen, *stream.run(EXITED, EXITED + 10)):
         pipeline.feed(obs)
-    (judged,) = pipeline.judged
-    return judged.diagnosis.fault, judged.incident.began
+    (diagnosed,) = pipeline.diagnosed
+    return diagnosed.diagnosis.fault, diagnosed.incident.began
 
 
 @pytest.mark.parametrize("exit_code", ["0", "137"], ids=["in order", "killed after its grace"])
 def test_a_stop_begins_with_its_request(exit_code: str) -> None:
-    assert judge_exit("15", exit_code) == ("stop", ASKED)
+    assert evaluate_exit("15", exit_code) == ("stop", ASKED)
 
 
 def test_another_signal_announces_no_exit() -> None:
-    assert judge_exit("10", "137") == ("kill", EXITED)
+    assert evaluate_exit("10", "137") == ("kill", EXITED)
 
 
 def test_the_data_plane_knows_nothing_of_the_request() -> None:
-    assert judge_exit("15", "0", blind=True) == ("stop", EXITED)
+    assert evaluate_exit("15", "0", blind=True) == ("stop", EXITED)

@@ -15,7 +15,7 @@ from console.model.cluster import Cluster, Interval, Workload
 from console.model.observation import CHECK, YCSB, Observation
 from console.model.reads import READER, OwnReads, ReadRound
 from console.observe.record import read_record
-from console.reports.incident_report import judge_record
+from console.reports.incident_report import evaluate_record
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -62,9 +62,9 @@ class UnheardClient:
 def check_stall(act: str, seed: int) -> None:
     run = UnheardClient(seed)
     true_s = run.stage(act, f"tikv{seed % 3}", after_s=11 + 0.37 * seed)
-    (judged,) = (j for j in run.pipeline.judged if j.incident.sure)
-    narrative = judged.diagnosis.narrative
-    assert abs(judged.diagnosis.stalled_s - true_s) <= MAX_ERROR_S, narrative
+    (diagnosed,) = (j for j in run.pipeline.diagnosed if j.incident.sure)
+    narrative = diagnosed.diagnosis.narrative
+    assert abs(diagnosed.diagnosis.stalled_s - true_s) <= MAX_ERROR_S, narrative
     assert (" stalled for " in narrative) == (true_s > 0)
     assert not any(claim in narrative for claim in CLAIMS)
 
@@ -85,9 +85,9 @@ def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: in
 @pytest.mark.thorough
 def test_the_counters_of_a_real_record_say_nothing_of_clients(records: Path) -> None:
     """Its client got nothing for 10 s under the kill of tikv1, and the stores' counters hardly show that."""
-    judged = judge_record(read_record(records / "tikv_bare_processes.jsonl.gz")).judged
-    assert len(judged) == 12
-    for diagnosis in (j.diagnosis for j in judged):
+    diagnosed = evaluate_record(read_record(records / "tikv_bare_processes.jsonl.gz")).diagnosed
+    assert len(diagnosed) == 12
+    for diagnosis in (j.diagnosis for j in diagnosed):
         assert NOT_MEASURED in diagnosis.narrative
         assert diagnosis.stalled_s is None
         assert not any(claim in diagnosis.narrative for claim in CLAIMS)

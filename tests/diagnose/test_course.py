@@ -36,7 +36,7 @@ class Stage:
         if obs.kind == "direct":
             obs = replace(obs, data={k: v for k, v in obs.data.items() if k not in ("resent", "path_ms")})
         if self.pipeline.feed(obs):
-            self._told += [j.diagnosis for j in self.pipeline.judged if not j.diagnosis.is_over]
+            self._told += [j.diagnosis for j in self.pipeline.diagnosed if not j.diagnosis.is_over]
 
     def play(self, act: str, target: str | None, seconds: float, severity: float = 1.0) -> list[Diagnosis]:
         """Stage a fault, and return every diagnosis of its target while it lasts."""

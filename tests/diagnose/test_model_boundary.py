@@ -41,7 +41,7 @@ def build_named_bundle(name: str) -> Bundle:
     stores = {**cluster.stores, name: Store(name)}
     boxes = {**cluster.instances, name: Instance(name, name, Role.STORE, name)}
     hostile = replace(cluster, stores=stores, instances=boxes, leader=name, schedulers=(name,), operators=(name,) * 9)
-    return build_bundle(watch.judged[-1].incident, hostile, ((name, (name, name)),))
+    return build_bundle(watch.diagnosed[-1].incident, hostile, ((name, (name, name)),))
 
 
 @parametrize_first_quick("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])

@@ -44,7 +44,7 @@ def observe_kill(*, hostile: str = "") -> DiagnosisPipeline:
 
 def build_kill_bundle(hostile: str = "", log: tuple[str, ...] = ()) -> Bundle:
     watch = observe_kill(hostile=hostile)
-    return build_bundle(watch.judged[-1].incident, watch.cluster, (("tikv1", log),) if log else ())
+    return build_bundle(watch.diagnosed[-1].incident, watch.cluster, (("tikv1", log),) if log else ())
 
 
 @pytest.fixture

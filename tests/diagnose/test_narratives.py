@@ -51,11 +51,11 @@ def tell_fault(act: str, target: str) -> tuple[Diagnosis, Diagnosis]:
     observer.note_input()
     undo = ACT_BY_NAME[act](world, [c for c in world.engine.containers.values() if c.service in names.split(",")], 1.0)
     world.advance(world.now + DURING_S * (3 if act in ("disk-full", "rolling-restart") else 1))
-    during, number = pipeline.judged[-1].diagnosis, len(pipeline.judged) - 1
+    during, number = pipeline.diagnosed[-1].diagnosis, len(pipeline.diagnosed) - 1
     undo()
     world.advance(world.now + AFTER_S * (3 if act == "disk-full" else 1))
     # PD keeps a store that was slow without leaders, which is an incident of its own.
-    return during, pipeline.judged[number if act == "disk-slow" else -1].diagnosis
+    return during, pipeline.diagnosed[number if act == "disk-slow" else -1].diagnosis
 
 
 def format_text(title: str, narrative: str, *advice: str) -> str:

@@ -57,10 +57,10 @@ def test_somebody_at_work_wakes_nobody(service: str, code: str) -> None:
     stream.broken = {("docker", "containers"): [{**r, "id": "new"} if r["id"] == "old" else r for r in rows]}
     for obs in stream.run(31, 60):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert (judged.diagnosis.fault, judged.diagnosis.component) == ("planned", service)
-    assert judged.diagnosis.severity == "info"
-    assert judged.incident.ended is not None
+    (diagnosed,) = watch.diagnosed
+    assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("planned", service)
+    assert diagnosed.diagnosis.severity == "info"
+    assert diagnosed.incident.ended is not None
 
 
 def test_one_that_ended_and_was_started_again_is_no_other() -> None:

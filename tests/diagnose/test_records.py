@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.observe.record import read_record
-from console.session.replay.judge import ALL_VANTAGES, build_report
+from console.session.replay.json_report import ALL_VANTAGES, build_report
 from tests.conftest import RECORDS
 from tests.marks import parametrize_first_quick
 
@@ -40,14 +40,14 @@ ONSET_S = 0.8  # the engine took so long to take a network away
 END_S = 6.0
 
 
-def judge_flight(name: str, **how: Any) -> dict[str, Any]:
+def evaluate_flight(name: str, **how: Any) -> dict[str, Any]:
     return build_report(read_record(RECORDS / f"{name}.jsonl.gz"), reveal=True, **how)
 
 
 @parametrize_first_quick("blind", [False, True], ids=["host-aware", "data-plane"])
 @parametrize_first_quick("name", FLIGHTS)
 def test_fault_component_and_times(name: str, blind: bool) -> None:
-    told, answer = FLIGHTS[name], judge_flight(name, blind=blind)
+    told, answer = FLIGHTS[name], evaluate_flight(name, blind=blind)
     (incident,) = answer["incidents"]
     assert (incident["fault"], incident["component"]) == (told.fault, told.component)
     assert incident["began_s"] == pytest.approx(told.began, abs=ONSET_S)
@@ -64,14 +64,14 @@ def test_fault_component_and_times(name: str, blind: bool) -> None:
 @pytest.mark.parametrize("blind", [False, True], ids=["host-aware", "data-plane"])
 @pytest.mark.parametrize("name", ["steady", "steady_with_stats"])
 def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
-    answer = judge_flight(name, blind=blind)
+    answer = evaluate_flight(name, blind=blind)
     assert answer["incidents"] == []
     assert answer["throughput"]["median_ops"] > 5000
 
 
 @pytest.mark.thorough
 def test_starvation_is_told_by_its_throttling() -> None:
-    (incident,) = judge_flight("cpu_quota_leader")["incidents"]
+    (incident,) = evaluate_flight("cpu_quota_leader")["incidents"]
     assert (incident["fault"], incident["component"]) == ("cpu", "tikv1")
 
 
@@ -85,7 +85,7 @@ def test_starvation_is_told_by_its_throttling() -> None:
     ],
 )
 def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str) -> None:
-    answer = judge_flight(name)
+    answer = evaluate_flight(name)
     (incident,) = answer["incidents"]
     assert (incident["fault"], incident["component"]) == (fault, component)
     assert incident["began_s"] == pytest.approx(answer["truth"]["began_s"], abs=2.5)
@@ -95,7 +95,7 @@ def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str
 @pytest.mark.parametrize("name", FLIGHTS)
 @pytest.mark.parametrize("vantage", ALL_VANTAGES)
 def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
-    answer = judge_flight(name, without=(vantage,))
+    answer = evaluate_flight(name, without=(vantage,))
     assert all(vantage not in i["detected_s"] for i in answer["incidents"])
     assert len(answer["incidents"]) <= 1
 
@@ -105,14 +105,14 @@ def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
 def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
     told = FLIGHTS[name]
     for vantage in told.within:
-        (incident,) = judge_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
+        (incident,) = evaluate_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
         assert incident["component"] == told.component
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["pause_store_leader", "partition_store_leader"])
 def test_what_the_client_alone_cannot_tell_apart_is_not_told_as_certain(name: str) -> None:
-    (incident,) = judge_flight(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
+    (incident,) = evaluate_flight(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
     assert incident["confidence"] < 0.6
     assert FLIGHTS[name].fault in [h["fault"] for h in incident["hypotheses"]]
 
@@ -135,7 +135,7 @@ def test_the_truth_is_told_only_when_asked() -> None:
 
 @pytest.mark.thorough
 def test_where_nothing_fits_the_narrative_says_what_was_seen() -> None:
-    incident = judge_flight("cpu_quota_leader", blind=True)["incidents"][0]
+    incident = evaluate_flight("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5
     assert "of their usual" in incident["narrative"]
     assert incident["component"] == "cluster"

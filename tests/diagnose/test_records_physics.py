@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
 from tests.detect.builders import MEMBERS, STORES, Stream, build_event
 
@@ -39,9 +39,9 @@ class Recorder:
         return bool(known == obs.data)
 
     @property
-    def only_incident(self) -> JudgedIncident:
-        (judged,) = self.watch.judged
-        return judged
+    def only_incident(self) -> DiagnosedIncident:
+        (diagnosed,) = self.watch.diagnosed
+        return diagnosed
 
     def get_diagnosis(self) -> tuple[str, str]:
         return self.only_incident.diagnosis.fault, self.only_incident.diagnosis.component
@@ -145,7 +145,7 @@ def test_a_start_that_fails_does_not_rename_the_stop_before_it() -> None:
     recorder.feed(stream.run(40, 60))
     recorder.feed([build_event(60.0, "start", "tikv1"), build_event(60.2, "die", "tikv1", exitCode="1")])
     recorder.feed(stream.run(60.25, 64))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [("stop", 40), ("crash", 60.2)]
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.diagnosed] == [("stop", 40), ("crash", 60.2)]
 
 
 def test_pds_operators_name_the_store_that_is_emptied() -> None:
@@ -182,7 +182,7 @@ def test_a_record_that_held_nothing_of_anybody_was_not_being_written() -> None:
     recorder, stream = start_recorder()
     recorder.watch.advance(47.0)
     recorder.feed(add_stats(stream.run(47, 60)))
-    assert recorder.watch.judged == ()
+    assert recorder.watch.diagnosed == ()
 
 
 @pytest.mark.thorough
@@ -221,7 +221,7 @@ def test_paused_and_resumed_over_and_over_is_a_pause_each_time() -> None:
         stream.states["tikv1"] = "running"
         del stream.broken["tikv1", "status"]
         recorder.feed(add_stats(stream.run(t + 4.25, t + 8.0)))
-    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.judged] == [
+    assert [(j.diagnosis.fault, j.incident.began) for j in recorder.watch.diagnosed] == [
         ("pause", t) for t in (40, 48, 56, 64)
     ]
 
@@ -243,4 +243,4 @@ def test_peers_that_only_lag_for_a_moment_are_nobodys_trouble() -> None:
     recorder.feed(stream.run(60.5, 65))
     recorder.feed([Observation(65.0, "pd0", "check/pending-peer", {"status": 200, "body": 0})])
     recorder.feed(stream.run(65, 80))
-    assert recorder.watch.judged == ()
+    assert recorder.watch.diagnosed == ()

@@ -25,10 +25,10 @@ def test_the_ruined_store_is_named(kind: FaultWord) -> None:
     undo = ACT_BY_NAME[kind](world, [target], 1.0)
     if kind is FaultWord.SNAPSHOTS_FULL:
         world.advance(world.now + 5)
-        assert not pipeline.judged
+        assert not pipeline.diagnosed
         ACT_BY_NAME[FaultWord.RESTART](world, [world.find_container("tikv2")], 1.0)
     world.advance(world.now + 25)
-    named = [judged.diagnosis.fault for judged in pipeline.judged if judged.diagnosis.component == "tikv1"]
+    named = [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed if diagnosed.diagnosis.component == "tikv1"]
     assert any(is_correct_diagnosis(word, kind) for word in named), named
     undo()
     world.advance(world.now + 5)

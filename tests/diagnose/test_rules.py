@@ -11,7 +11,7 @@ from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
 from console.diagnose.signatures import Signature, load_signatures
-from console.model.cluster_level import Level, judge_level
+from console.model.cluster_level import Level, evaluate_level
 from console.model.component import Role
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import FaultWord, Symptom
@@ -59,13 +59,13 @@ def freeze_store(name: str, other: str) -> DiagnosisPipeline:
     stream.ops = 0
     for obs in stream.run(30, 50):
         watch.feed(obs)
-    assert not [j for j in watch.judged if j.incident.component == other]
+    assert not [j for j in watch.diagnosed if j.incident.component == other]
     return watch
 
 
 @pytest.mark.thorough
 def test_names_do_not_matter() -> None:
-    (a,), (b,) = freeze_store("tikv0", "tikv1").judged, freeze_store("tikv1", "tikv0").judged
+    (a,), (b,) = freeze_store("tikv0", "tikv1").diagnosed, freeze_store("tikv1", "tikv0").diagnosed
     assert (a.diagnosis.fault, b.diagnosis.fault) == ("pause", "pause")
     assert a.diagnosis.confidence == pytest.approx(b.diagnosis.confidence, abs=0.01)
 
@@ -86,8 +86,8 @@ def test_the_exit_code_tells_a_kill_from_a_stop(code: str, fault: str) -> None:
     watch.feed(build_event(30.0, "die", "tikv1", exitCode=code))
     for obs in stream.run(30.25, 40):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert judged.diagnosis.fault == fault
+    (diagnosed,) = watch.diagnosed
+    assert diagnosed.diagnosis.fault == fault
 
 
 def test_gone_and_back_is_a_restart() -> None:
@@ -102,9 +102,9 @@ def test_gone_and_back_is_a_restart() -> None:
     stream.broken.clear()
     for obs in stream.run(31.25, 45):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert judged.diagnosis.fault == "restart"
-    assert judged.incident.ended is not None
+    (diagnosed,) = watch.diagnosed
+    assert diagnosed.diagnosis.fault == "restart"
+    assert diagnosed.incident.ended is not None
 
 
 @pytest.mark.thorough
@@ -114,8 +114,8 @@ def test_alive_and_refused_is_a_cut_cable_even_without_the_flag() -> None:
     stream.stopped_beats["tikv1"] = 30.0
     for obs in stream.run(30, 50):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert (judged.diagnosis.fault, judged.diagnosis.component) == ("partition", "tikv1")
+    (diagnosed,) = watch.diagnosed
+    assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("partition", "tikv1")
 
 
 def test_two_of_three_is_a_lost_quorum() -> None:
@@ -126,8 +126,8 @@ def test_two_of_three_is_a_lost_quorum() -> None:
         watch.feed(build_event(30.0, "die", name, exitCode="137"))
     for obs in stream.run(30.25, 36):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert (judged.diagnosis.fault, judged.diagnosis.component) == ("quorum-loss", "tikv")
+    (diagnosed,) = watch.diagnosed
+    assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("quorum-loss", "tikv")
 
 
 def test_a_narrative_is_short_and_says_what_to_do() -> None:
@@ -137,10 +137,10 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
     watch.feed(build_event(30.0, "die", "tikv1", exitCode="137"))
     for obs in stream.run(30.25, 36):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert len(judged.diagnosis.narrative.split()) <= 90
-    assert judged.diagnosis.narrative.startswith("tikv1 was killed")
-    assert judged.diagnosis.commands == ("docker start lab-tikv1-1",)
+    (diagnosed,) = watch.diagnosed
+    assert len(diagnosed.diagnosis.narrative.split()) <= 90
+    assert diagnosed.diagnosis.narrative.startswith("tikv1 was killed")
+    assert diagnosed.diagnosis.commands == ("docker start lab-tikv1-1",)
 
 
 def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> None:
@@ -151,10 +151,10 @@ def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> No
     watch.feed(build_event(30.0, "die", "tikv1", exitCode="2"))
     for obs in stream.run(30.25, 40):
         watch.feed(obs)
-    (judged,) = watch.judged
-    assert judged.diagnosis.fault == "crash"
-    assert judged.diagnosis.narrative.startswith("tikv1 crashed")
-    assert judged.diagnosis.commands[0].startswith("docker logs")
+    (diagnosed,) = watch.diagnosed
+    assert diagnosed.diagnosis.fault == "crash"
+    assert diagnosed.diagnosis.narrative.startswith("tikv1 crashed")
+    assert diagnosed.diagnosis.commands[0].startswith("docker logs")
 
 
 @pytest.mark.thorough
@@ -175,11 +175,11 @@ def test_what_clients_still_feel_belongs_to_what_has_happened_since() -> None:
     watch.feed(build_event(56.0, "die", "tikv1", exitCode="137"))
     for obs in stream.run(56.25, 66):
         watch.feed(obs)
-    first, second = watch.judged
+    first, second = watch.diagnosed
     assert (first.incident.ended is not None, second.incident.ended) == (True, None)
     assert second.incident.began == pytest.approx(56, abs=1)
     assert "Clients have been stalled" in second.diagnosis.narrative
-    assert judge_level(watch.cluster, [j.incident for j in watch.judged]) is Level.ORANGE
+    assert evaluate_level(watch.cluster, [j.incident for j in watch.diagnosed]) is Level.ORANGE
 
 
 def test_leadership_that_goes_back_is_the_end_of_its_transfer_and_no_second_one() -> None:
@@ -188,9 +188,9 @@ def test_leadership_that_goes_back_is_the_end_of_its_transfer_and_no_second_one(
         stream.leader = leader
         for obs in stream.run(start, end):
             watch.feed(obs)
-    (judged,) = watch.judged
-    assert (judged.diagnosis.fault, judged.diagnosis.component) == ("leader-transfer", "pd0")
-    assert judged.diagnosis.confidence > 0.9
+    (diagnosed,) = watch.diagnosed
+    assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("leader-transfer", "pd0")
+    assert diagnosed.diagnosis.confidence > 0.9
 
 
 def test_a_component_without_a_fact_is_explained_beside_one_that_has_one() -> None:

@@ -9,21 +9,21 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from console.diagnose.pipeline import JudgedIncident, can_displace, rank_incident
+from console.diagnose.pipeline import DiagnosedIncident, can_displace, rank_incident
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.incident import Incident
 from console.session.diagnosis_policy import DiagnosisPolicy
 from console.settings import DiagnoseSettings
 
 
-def build_kill(cause_ended: float | None = None, ended: float | None = None) -> JudgedIncident:
+def build_kill(cause_ended: float | None = None, ended: float | None = None) -> DiagnosedIncident:
     incident = Incident("i1", 1.0, 1.0, (), ("tikv1",), ended, cause_ended=cause_ended)
-    return JudgedIncident(incident, Diagnosis("kill", "tikv1", 0.98, "", (), "", severity="critical"))
+    return DiagnosedIncident(incident, Diagnosis("kill", "tikv1", 0.98, "", (), "", severity="critical"))
 
 
-def build_other(fault: str, *, sure: bool, severity: str = "info") -> JudgedIncident:
+def build_other(fault: str, *, sure: bool, severity: str = "info") -> DiagnosedIncident:
     incident = Incident("i2", 5.0, 5.0, (), ("pd1",), sure=sure)
-    return JudgedIncident(incident, Diagnosis(fault, "pd1", 0.1, "", (), "", severity=severity))
+    return DiagnosedIncident(incident, Diagnosis(fault, "pd1", 0.1, "", (), "", severity=severity))
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def build_other(fault: str, *, sure: bool, severity: str = "info") -> JudgedInci
     ids=["nameless", "nameless and harmless", "named", "sure", "harmful"],
 )
 def test_a_suspicion_waits_for_the_end_of_a_firm_incident_and_needs_a_name(
-    other: JudgedIncident, while_open: bool, afterwards: bool
+    other: DiagnosedIncident, while_open: bool, afterwards: bool
 ) -> None:
     assert can_displace(other, build_kill(9.0)) is while_open
     assert can_displace(other, build_kill(9.0, 12.0)) is afterwards
@@ -51,7 +51,7 @@ def test_a_sure_incident_in_its_recovery_is_graver_than_one_that_is_not_sure() -
 
 def test_a_suspicion_is_answered_only_once_it_is_firm(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
-    pipeline: Any = SimpleNamespace(judged=(build_kill(9.0, 12.0), build_other("unknown", sure=False)))
+    pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", sure=False)))
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)
     policy = DiagnosisPolicy(DiagnoseSettings(), pipeline, diagnoser, AsyncMock(), Path())
     policy.follow_incidents(13.0)
@@ -59,6 +59,6 @@ def test_a_suspicion_is_answered_only_once_it_is_firm(monkeypatch: pytest.Monkey
     assert policy.follow_incidents(14.0) == []
     diagnoser.answer_by_rules.assert_not_called()
     firm = build_other("latency", sure=True)
-    pipeline.judged = (pipeline.judged[0], firm)
+    pipeline.diagnosed = (pipeline.diagnosed[0], firm)
     assert policy.follow_incidents(15.0) == [firm]
     diagnoser.answer_by_rules.assert_called_once_with(firm)

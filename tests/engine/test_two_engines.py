@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 
 from console.model.component import Role
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.session.factory import open_session
 from console.session.live import Session
@@ -60,7 +60,7 @@ async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyP
 def is_well(session: Session) -> bool:
     cluster = session.view().cluster
     return all(
-        len(found := judge_components(cluster, r)) == 3 and all(h.well for h in found) for r in (Role.PD, Role.STORE)
+        len(found := evaluate_components(cluster, r)) == 3 and all(h.well for h in found) for r in (Role.PD, Role.STORE)
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from console.experiments.analysis import RunSetting, judge_run
+from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_runner import ToolkitProcess, evaluate_hypothesis, list_complaints, perform_activity
 from console.experiments.parser import parse_document
@@ -151,13 +151,13 @@ class Performing(FakeWorld):
 async def test_their_actions_are_the_fault_and_their_rollbacks_are_carried_out() -> None:
     world = Performing()
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = judge_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
     assert world.calls == ["hypothesis", "swap", "file-exists", "put back", "hypothesis", "back"]
     assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
     world = Performing()
     world.broken = ("back",)
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
-    run = judge_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
     assert (run.rollback, run.exit_code) == (Outcome.FAILED, 4)
 
 
@@ -168,7 +168,7 @@ async def test_a_hypothesis_of_theirs_that_does_not_hold_stops_it_before_anythin
     world = Performing(states=[bad])
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
     assert world.calls == ["hypothesis", "back"], "the file wants its rollbacks always, as the importer wrote"
-    run = judge_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
+    run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
     assert (run.exit_code, run.why) == (3, "not steady before the injection: probe right-version: 2.7")
     before = build_journal(run)["steady_states"]["before"]
     assert [(p["activity"]["name"], p["tolerance_met"]) for p in before["probes"]] == [("file-exists", False)]

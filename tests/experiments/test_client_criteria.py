@@ -37,12 +37,12 @@ def test_the_worst_case_passes_only_by_a_count_of_clients(
     criterion: str, counted_by: str, stalls: list[float | None], passed: bool | None
 ) -> None:
     measures = RunMeasures(build_samples(counted_by, stalls), None, None, 0, 0)
-    assert parse_criterion(criterion).judge(measures).passed is passed
+    assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
 def test_counters_that_fall_far_enough_fail_the_lowest_throughput() -> None:
     measures = RunMeasures(build_samples("stores", NO_READS, ops=30.0), None, None, 0, 0)
-    assert parse_criterion("throughput_min >= 50%").judge(measures).passed is False
+    assert parse_criterion("throughput_min >= 50%").evaluate(measures).passed is False
 
 
 @pytest.mark.parametrize(

@@ -20,11 +20,11 @@ from console.experiments.runs import exploration
 from console.experiments.validation import check_experiment
 from console.model.consistency import (
     CLIENTS,
+    Analysis,
     CheckPhase,
     CheckState,
     CheckTick,
     Ending,
-    Judgement,
     Model,
     Operation,
     Verdict,
@@ -46,9 +46,9 @@ from tests.unhurried import relax_deadlines
 from .test_protocol import FakeWorld, build_experiment, run_experiment
 from .test_running import load_experiment
 
-VALID = Judgement(Verdict.VALID, checked=4812, unknown=7)
+VALID = Analysis(Verdict.VALID, checked=4812, unknown=7)
 STALE_READ = Operation(3, "read", 41, Ending.DONE, 30.0, 30.1, "r1", "tikv2")
-VIOLATED = Judgement(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
+VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
 
 UNEQUAL = (OracleResult(Oracle.REPLICAS, 1, "tikv1 lacks a key"),)
 UNTESTED = (OracleResult(Oracle.REPLICAS, None, "tikv1 is silent"),)
@@ -58,7 +58,7 @@ UNTESTED = (OracleResult(Oracle.REPLICAS, None, "tikv1 is silent"),)
 class CheckedWorld(FakeWorld):
     """`rate`: the operations of the check that end in a second."""
 
-    judgement: Judgement = VALID
+    analysis: Analysis = VALID
     rate: int = 100
     no_check: str = ""
     oracles: tuple[OracleResult, ...] = tuple(OracleResult(oracle, 0, "all is well") for oracle in Oracle)
@@ -74,7 +74,7 @@ class CheckedWorld(FakeWorld):
         self.calls.append("check ended")
         ticks = tuple(CheckTick(t, t + 1, ("rwca",) * CLIENTS, tested=self.rate) for t in range(int(self.t)))
         return CheckState(
-            "c1", CheckPhase.ENDED, judgement=self.judgement, longest_gap_s=12.5, ticks=ticks, oracles=self.oracles
+            "c1", CheckPhase.ENDED, analysis=self.analysis, longest_gap_s=12.5, ticks=ticks, oracles=self.oracles
         )
 
 
@@ -104,14 +104,14 @@ async def test_the_check_decides_with_the_other_gates(world: Any, fields: Any, c
 
 
 async def test_a_file_that_does_not_ask_for_the_check_runs_without_it() -> None:
-    world = CheckedWorld(judgement=VIOLATED)
+    world = CheckedWorld(analysis=VIOLATED)
     run = await run_experiment(world)
     assert (run.status, run.check, "check" in world.calls) == (Status.CONFIRMED, None, False)
     assert "## Consistency" not in build_report(run)
 
 
 async def test_reads_are_stale_only_during_the_fault_and_the_report_marks_the_contradiction() -> None:
-    world = CheckedWorld(judgement=VIOLATED)
+    world = CheckedWorld(analysis=VIOLATED)
     run = await run_experiment(world, build_experiment(consistency="stale-reads"))
     calls = [call for call in world.calls if call not in ("hypothesis", "canary written")]
     assert calls == ["check", "inject kill n-1", "stale True", "stale False", "put back", "check ended"]
@@ -139,16 +139,16 @@ async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluste
     finally:
         await session.close("the test is over")
     assert (run.exit_code, run.steady_after) == (1, True), run.why
-    assert "read" in {each.function for each in run.check.judgement.evidence}
-    assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).judge().verdict is Verdict.VIOLATED
-    assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).judge().verdict is Verdict.VALID
+    assert "read" in {each.function for each in run.check.analysis.evidence}
+    assert History(Path(stored.folder, "history-register.jsonl"), Model.REGISTER).evaluate().verdict is Verdict.VIOLATED
+    assert History(Path(stored.folder, "history-set.jsonl"), Model.SET).evaluate().verdict is Verdict.VALID
     archive = read_archive(Path(stored.folder, ARCHIVE_NAME))
     assert {"history-register.jsonl", "logs/tikv1.log", "settings/pd0.json", "settings/tikv2.json"} <= archive.keys()
     assert "chaos-console experiment run experiment.yaml --sim" in archive["README.md"]
     assert stored.facts["versions"]["tikv0"] == "8.5.5"
     results = Results("", [("stale", stored)])
     assert '<span class="bad">!' in build_page(results)
-    assert f'name="consistency_checked" value="{run.check.judgement.checked}"' in build_junit(results)
+    assert f'name="consistency_checked" value="{run.check.analysis.checked}"' in build_junit(results)
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
 @pytest.mark.thorough
 def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experiment(explore: Any, tmp_path: Path) -> None:
-    worlds = [CheckedWorld(), CheckedWorld(judgement=VIOLATED)]
+    worlds = [CheckedWorld(), CheckedWorld(analysis=VIOLATED)]
     answer = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
     first, second = (each["experiment"] for each in answer["rounds"])
     saved = check_experiment(read_document(Path(answer["saved"])))
@@ -197,7 +197,7 @@ def test_a_round_that_fails_is_cut_down_to_the_faults_that_fail_in_the_same_way(
         kinds = {step.kind for step in experiment.method}
         if {"random-merge", "kill"} <= kinds:
             return CheckedWorld(oracles=UNEQUAL)
-        return CheckedWorld(judgement=VIOLATED if "try" in experiment.title and "pause" in kinds else VALID)
+        return CheckedWorld(analysis=VIOLATED if "try" in experiment.title and "pause" in kinds else VALID)
 
     kinds = [word for kind in ("kill", "pause", "random-merge", "shuffle-leader") for word in ("--fault", kind)]
     answer = explore(choose_world, "--seed", "7", "--oracle", "unequal_replicas", *kinds)

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from console.experiments import library
-from console.experiments.analysis import RunSetting, judge_run
+from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_checks import list_complaints as all_complaints
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_runner import ToolkitProcess, list_complaints
@@ -129,7 +129,7 @@ async def run_with_console(
         course = await Execution(experiment, world, lambda what, said: None).run()
     finally:
         await world.toolkit.close()
-    return judge_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "again")), read_lines(diary)
+    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "again")), read_lines(diary)
 
 
 def read_lines(diary: Path) -> list[str]:

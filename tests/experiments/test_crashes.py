@@ -59,8 +59,8 @@ def panic_under_supervisor(world: World, name: str) -> None:
     panic(world.engine, container)
 
 
-def list_named(judged: object, component: str) -> list[str]:
-    return [j.diagnosis.fault for j in judged if j.diagnosis.component == component and j.incident.facts]
+def list_named(diagnosed: object, component: str) -> list[str]:
+    return [j.diagnosis.fault for j in diagnosed if j.diagnosis.component == component and j.incident.facts]
 
 
 @pytest.mark.parametrize("server", PLATFORMS, indirect=True)
@@ -69,12 +69,12 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
     assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
     assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), PATIENCE_S)
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
-    diagnosis = next(j.diagnosis for j in session.judged if j.diagnosis.fault == "crash")
+    diagnosis = next(j.diagnosis for j in session.diagnosed if j.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
     assert diagnosis.action.startswith("Keep the log and a copy of the data of tikv1")
 
     server.call(lambda world: world.crash(world.find_container("tikv1")))
-    assert await session.wait_until(lambda: list_named(session.judged, "tikv1") == ["crash", "kill"], PATIENCE_S)
+    assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], PATIENCE_S)
     assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
     unordered = await session.list_crashes(0.0, allows_kills=False)
     assert unordered[1].summary == "tikv1 crashed: it exited with code 137, and no fault ordered that"
@@ -95,7 +95,7 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
         replay = DiagnosisPipeline(blind=blind)
         for obs in read_record(session.components.recording.path).observations:
             replay.feed(obs)
-        assert list_named(replay.judged, "tikv1") == ["crash", "kill"]
+        assert list_named(replay.diagnosed, "tikv1") == ["crash", "kill"]
 
 
 async def test_a_panic_of_pd_is_told(server: SimServer, session: Session) -> None:

@@ -33,24 +33,24 @@ def watch_kill(lines, *, regions=12, has_log=True):
     return SimpleNamespace(effects=watch.summarize_effects(INJECTED_AT), intended=("tikv1",))
 
 
-def judge(criterion, run):
-    return parse_criterion(criterion).judge(RunMeasures((), None, None, 0, 0, effects=run.effects)).passed
+def evaluate(criterion, run):
+    return parse_criterion(criterion).evaluate(RunMeasures((), None, None, 0, 0, effects=run.effects)).passed
 
 
 def test_bursts_of_errors_since_the_injection_are_added_up():
     run = watch_kill(dict.fromkeys((1, 11, 12, 30), REFUSED_LINE))
     assert "| tikv1 | refused | failed at once | 3 | 1.0 s | 20.0 s |" in build_connections_section(run)
-    assert judge("logged_secrets = 0", run) is True
+    assert evaluate("logged_secrets = 0", run) is True
 
 
 def test_a_secret_in_the_log_fails_its_criterion():
-    assert judge("logged_secrets = 0", watch_kill({20: "[2026/01/01] retry with password=hunter2222"})) is False
+    assert evaluate("logged_secrets = 0", watch_kill({20: "[2026/01/01] retry with password=hunter2222"})) is False
 
 
 def test_without_a_log_nothing_is_claimed():
     run = watch_kill({}, has_log=False)
     assert "not measured" in " ".join(build_connections_section(run))
-    assert judge("logged_secrets = 0", run) is None
+    assert evaluate("logged_secrets = 0", run) is None
 
 
 def test_a_lost_store_has_no_figures_and_the_others_have_their_new_load():
@@ -61,4 +61,4 @@ def test_a_lost_store_has_no_figures_and_the_others_have_their_new_load():
 
 @pytest.mark.parametrize(("regions", "spare"), [(12, 0), (16, 2)])
 def test_a_store_that_holds_every_region_is_no_spare(regions, spare):
-    assert judge(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True
+    assert evaluate(f"spare_stores = {spare}", watch_kill({}, regions=regions)) is True

@@ -21,7 +21,7 @@ MANUAL = Path(__file__).parents[2] / "docs" / "findings.md"
 
 @pytest.mark.parametrize("name", FINDINGS)
 def test_a_finding_has_a_control_and_a_row(name: str) -> None:
-    """The control differs in the fault or in the lab, never in both, and is judged alike."""
+    """The control differs in the fault or in the lab, never in both, and is evaluated alike."""
     finding = load_experiment(name)
     control = load_experiment(f"{name}-control")
     methods = [[replace(step, path="") for step in each.method] for each in (finding, control)]

@@ -183,7 +183,7 @@ async def test_a_step_that_does_not_come_back_whole_is_the_last() -> None:
     assert len(run.loads) == 1
 
 
-async def test_the_steps_can_be_judged_without_the_peak() -> None:
+async def test_the_steps_can_be_evaluated_without_the_peak() -> None:
     """If the peak does not last, the hypothesis is rejected because too little of the offered load was served."""
     whole = yaml.safe_load(RAMP_TEXT)
     whole["extensions"][0]["success_criteria"] = ["steps_reached >= 95%", "steps_latency < 2 ms", "steps_errors <= 0%"]

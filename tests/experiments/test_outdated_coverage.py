@@ -25,9 +25,9 @@ def test_coverage_passes_only_if_pd_could_know(criterion, fault_s, outdated_s, c
         for t in range(fault_s + 5)
     ]
     measures = RunMeasures(samples, None, None, 0, 0, revert_began=fault_s - 0.5, store_fault_s=fault_s)
-    assert parse_criterion(criterion).judge(measures).passed is passed
+    assert parse_criterion(criterion).evaluate(measures).passed is passed
 
 
-def test_a_short_fault_that_hits_no_store_is_judged():
+def test_a_short_fault_that_hits_no_store_is_evaluated():
     samples = [Sample(t, "fault", coverage_percent=100.0) for t in range(4)]
-    assert parse_criterion("coverage >= 100%").judge(RunMeasures(samples, None, None, 0, 0)).passed
+    assert parse_criterion("coverage >= 100%").evaluate(RunMeasures(samples, None, None, 0, 0)).passed

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from console.experiments import library
-from console.experiments.analysis import RunSetting, judge_run
+from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
@@ -155,7 +155,7 @@ class FakeWorld:
 async def run_experiment(world: FakeWorld, e: Experiment | None = None) -> Run:
     e = e or build_experiment()
     course: RunState = await Execution(e, world, lambda what, said: None).run()
-    return judge_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 100.0 + world.t, ["test"], "/tmp/x.jsonl"))
+    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 100.0 + world.t, ["test"], "/tmp/x.jsonl"))
 
 
 async def test_confirmed() -> None:

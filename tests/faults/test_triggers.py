@@ -56,7 +56,7 @@ async def wait_in_world(bed: SimBed, condition: Callable[[World], bool]) -> None
 
 
 def list_named(session: Session) -> list[tuple[str, str]]:
-    return [(judged.diagnosis.fault, judged.diagnosis.component) for judged in session.judged]
+    return [(diagnosed.diagnosis.fault, diagnosed.diagnosis.component) for diagnosed in session.diagnosed]
 
 
 # -- a hung disk -----------------------------------------------------------------------------------------------------

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import evaluate_level
 from console.model.measures import ALL_MEASURES
 from console.model.observation import LAB, Observation
 from console.model.text import clean_structure
@@ -96,7 +96,7 @@ def run_flight(flight: dict[str, Any]) -> None:
             watch.advance(seen.t)
         watch.feed(seen)
         timeline.observe(seen, watch.cluster)
-        for event in incidents.find_changes(seen.t, (j.incident for j in watch.judged)):
+        for event in incidents.find_changes(seen.t, (j.incident for j in watch.diagnosed)):
             timeline.take(event)
         if n % 50 == 0:
             check_cluster(watch)
@@ -106,8 +106,8 @@ def run_flight(flight: dict[str, Any]) -> None:
 
 def check_cluster(watch: DiagnosisPipeline) -> None:
     """Ask all that a session asks of the folded cluster."""
-    judge_level(watch.cluster, tuple(j.incident for j in watch.judged))
+    evaluate_level(watch.cluster, tuple(j.incident for j in watch.diagnosed))
     for measure in ALL_MEASURES:
         measure.read_cluster(watch.cluster)
-    for judged in watch.judged[-1:]:
-        build_bundle(judged.incident, watch.cluster)
+    for diagnosed in watch.diagnosed[-1:]:
+        build_bundle(diagnosed.incident, watch.cluster)

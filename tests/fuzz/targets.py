@@ -48,7 +48,7 @@ from console.platforms.docker.engine.project import name_components
 from console.platforms.docker.source import _trim_event, build_row, reduce_stats
 from console.session.instance_details import build_rows as container_rows
 from console.session.instance_details import format_inspection as container_text
-from console.session.replay.judge import build_report
+from console.session.replay.json_report import build_report
 from console.settings import SettingsError, load_settings
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
@@ -179,8 +179,8 @@ def read_client_lines(text: str) -> None:
         thinner.filter_line(1.0, line)
 
 
-def judge_record_text(text: str) -> None:
-    """Read a flight record from a file, judge it and compare it with its own truth."""
+def evaluate_record_text(text: str) -> None:
+    """Read a flight record from a file, evaluate it and compare it with its own truth."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "a.jsonl")
         path.write_bytes(text.encode(errors="surrogatepass"))
@@ -220,14 +220,14 @@ def load_settings_text(text: str) -> None:
             load_settings(path)
 
 
-def judge_history_text(text: str) -> None:
-    """Judge a history by both models."""
+def evaluate_history_text(text: str) -> None:
+    """Evaluate a history by both models."""
     with TemporaryDirectory() as folder:
         path = Path(folder, "history.json")
         path.write_bytes(text.encode(errors="surrogatepass"))
         for model in Model:
             with contextlib.suppress(HistoryError):
-                reason = History(path, model).judge().reason
+                reason = History(path, model).evaluate().reason
                 assert reason == clean_line(reason, len(reason))
 
 
@@ -318,12 +318,12 @@ TARGETS: dict[str, Target] = {
         reduce_metrics_page,
     ),
     "client": Target(lambda: change_text(CLIENT_LINES), read_client_lines),
-    "record": Target(_record_text, judge_record_text),
+    "record": Target(_record_text, evaluate_record_text),
     "experiment": Target(lambda: _change_files(library.list_files()), check_experiment_text),
     "other tools": Target(lambda: change_structure(FILES_OF_OTHER_TOOLS), convert_other_tools_file),
     "campaign": Target(lambda: _change_files(library.list_campaign_files()), check_campaign_text),
     "settings": Target(lambda: change_text([SETTINGS_TEXT]), load_settings_text),
-    "history": Target(_history_text, judge_history_text),
+    "history": Target(_history_text, evaluate_history_text),
     "model": Target(
         lambda: st.tuples(change_structure([build_answer()]), change_structure([MODEL_EVENT]) | values).map(list),
         read_model_answer,

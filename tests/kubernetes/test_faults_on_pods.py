@@ -144,13 +144,13 @@ async def wait_until_ended(session: Session, injection: str) -> str:
 async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> None:
     """Its exit code, 128, is the kubelet's failure to start the command in the other image."""
     injection = await inject(session, "kill")
-    assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.judged), PATIENCE_S)
-    diagnosis = session.judged[-1].diagnosis
+    assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), PATIENCE_S)
+    diagnosis = session.diagnosed[-1].diagnosis
     assert "Its container was given an image that does nothing." in diagnosis.narrative
     assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
     assert diagnosis.hypotheses[0].supporting[0].startswith("pods +0.0 s")
     await session.operations.revert(injection)
-    assert [j.diagnosis.fault for j in session.judged if j.diagnosis.component == "tikv1"] == ["kill"]
+    assert [j.diagnosis.fault for j in session.diagnosed if j.diagnosis.component == "tikv1"] == ["kill"]
 
 
 async def test_a_full_disk_is_a_crash_that_ends_the_fault(

@@ -15,7 +15,7 @@ import pytest_asyncio
 from console.cli.doctor import _check_platform
 from console.faults.kind import Order
 from console.model.component import Role
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
@@ -117,7 +117,7 @@ async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeL
     await wait_for_count(forwards, "ended", 1)
 
 
-async def test_a_slow_handshake_is_not_judged(
+async def test_a_slow_handshake_is_not_evaluated(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", PATIENCE_S)
@@ -176,7 +176,7 @@ async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServe
         await session.start()
 
         def count_well() -> list[int]:
-            return [sum(h.well for h in judge_components(session.view().cluster, r)) for r in (Role.PD, Role.STORE)]
+            return [sum(h.well for h in evaluate_components(session.view().cluster, r)) for r in (Role.PD, Role.STORE)]
 
         assert await session.wait_until(lambda: count_well() == [3, 3], PATIENCE_S), session.view().cluster
         done = await session.operations.inject(InjectionRequest("eviction", "tikv1"))

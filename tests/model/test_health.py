@@ -1,4 +1,4 @@
-"""Test the judgement of health, for each component and for the whole cluster."""
+"""Test the evaluation of health, for each component and for the whole cluster."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import pytest
 
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
-from console.model.cluster_level import Level, count_well, find_lost_majority, is_unobservable, judge_level
+from console.model.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
 from console.model.component import Role
 from console.model.component_health import (
     Condition,
+    evaluate_member,
+    evaluate_store,
     is_leftover,
-    judge_member,
-    judge_store,
     list_components,
     list_failing,
     list_silent,
@@ -52,10 +52,10 @@ def build_heard_cluster(state: str, age_s: float) -> Cluster:
         ("Offline", 100, Condition.LOST),
     ],
 )
-def test_a_store_that_only_pd_can_see_is_judged_by_its_heartbeats(
+def test_a_store_that_only_pd_can_see_is_evaluated_by_its_heartbeats(
     state: str, age_s: float, condition: Condition
 ) -> None:
-    assert judge_store(build_heard_cluster(state, age_s), "tikv1").condition is condition
+    assert evaluate_store(build_heard_cluster(state, age_s), "tikv1").condition is condition
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,7 @@ def test_a_store_that_only_pd_can_see_is_judged_by_its_heartbeats(
     ],
 )
 def test_a_store(cluster: Cluster, condition: Condition, why: str) -> None:
-    found = judge_store(cluster, "tikv1")
+    found = evaluate_store(cluster, "tikv1")
     assert found.condition is condition
     assert why in found.why
 
@@ -113,13 +113,13 @@ def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
 def test_a_member_is_ill_where_most_of_the_others_say_so(
     views: dict[str, dict[str, bool]], condition: Condition
 ) -> None:
-    assert judge_member(build_members(views), "pd0").condition is condition
+    assert evaluate_member(build_members(views), "pd0").condition is condition
 
 
 def test_the_view_of_a_lost_member_does_not_count() -> None:
     cluster = build_members({"pd1": {"pd0": False}, "pd2": {"pd0": True}}, lost="pd1")
-    assert judge_member(cluster, "pd0").condition is Condition.WELL
-    assert judge_member(cluster, "pd1").condition is Condition.LOST
+    assert evaluate_member(cluster, "pd0").condition is Condition.WELL
+    assert evaluate_member(cluster, "pd1").condition is Condition.LOST
 
 
 def test_a_majority_is_counted_over_what_holds_replicas() -> None:
@@ -131,7 +131,7 @@ def test_a_majority_is_counted_over_what_holds_replicas() -> None:
     assert find_lost_majority(cluster) is None
     lost = {n: {"status": SILENT_PROBE} for n in ("tikv0", "tikv1")}
     assert find_lost_majority(replace(cluster, probes=lost)) is Role.STORE
-    assert judge_level(replace(cluster, probes=lost), ()) is Level.RED
+    assert evaluate_level(replace(cluster, probes=lost), ()) is Level.RED
 
 
 @pytest.mark.parametrize("state", ["exited", "created", "running"])
@@ -155,22 +155,22 @@ def test_a_starved_console_counts_nothing() -> None:
     late = Observer(10, 1200, sick_since=10, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(SILENT_PROBE), observer=late)
     assert count_well(cluster, Role.STORE) is None
-    assert judge_level(cluster, ()) is Level.BLIND
+    assert evaluate_level(cluster, ()) is Level.BLIND
 
 
 def test_a_starved_console_that_gets_answers_is_not_blind() -> None:
     """On a busy machine all is late, and the answers still say how the cluster is."""
     late = Observer(10, 1200, sick_since=1, sick_until=13, late_ms=1200)
     cluster = replace(build_store_cluster(), observer=late)
-    assert judge_level(cluster, ()) is Level.GREEN
+    assert evaluate_level(cluster, ()) is Level.GREEN
 
 
 def test_a_moments_delay_makes_nobody_blind_and_one_after_the_other_does() -> None:
     cluster = build_store_cluster()
     a_moment = Observer(10, 400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
-    assert judge_level(replace(cluster, observer=a_moment), ()) is Level.GREEN
+    assert evaluate_level(replace(cluster, observer=a_moment), ()) is Level.GREEN
     again_and_again = Observer(16, 400, sick_since=10, sick_until=19, late_ms=400)
-    assert judge_level(replace(cluster, t=16, observer=again_and_again), ()) is Level.BLIND, "its last answer is old"
+    assert evaluate_level(replace(cluster, t=16, observer=again_and_again), ()) is Level.BLIND, "its last answer is old"
 
 
 def test_no_source_works() -> None:
@@ -181,22 +181,22 @@ def test_no_source_works() -> None:
 
 def test_what_fails_is_never_green_whether_an_incident_was_made_of_it_or_not() -> None:
     cluster = build_store_cluster(state="Down")
-    assert judge_level(cluster, ()) is Level.YELLOW
+    assert evaluate_level(cluster, ()) is Level.YELLOW
     assert [h.name for h in list_failing(cluster)] == ["tikv1"]
 
 
 def test_nothing_heard_of_anybody_is_blind_and_not_well() -> None:
     tls = Probe(Reach.ERROR, at=9.0, detail="SpeaksTls it speaks TLS: give its CA")
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": tls}})
-    assert judge_level(cluster, ()) is Level.BLIND
-    assert "it speaks TLS" in judge_member(cluster, "pd0").why
+    assert evaluate_level(cluster, ()) is Level.BLIND
+    assert "it speaks TLS" in evaluate_member(cluster, "pd0").why
 
 
 def test_members_without_a_store_are_no_cluster_that_is_well() -> None:
     """A PD that was never bootstrapped answers its health checks, but a cluster that stores nothing is not GREEN."""
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE}})
-    assert judge_level(cluster, ()) is Level.BLIND
-    assert judge_level(replace(cluster, t=2), ()) is Level.GREEN
+    assert evaluate_level(cluster, ()) is Level.BLIND
+    assert evaluate_level(replace(cluster, t=2), ()) is Level.GREEN
 
 
 def test_a_port_that_never_answered_as_pd_does_is_no_member_that_is_well() -> None:
@@ -204,7 +204,7 @@ def test_a_port_that_never_answered_as_pd_does_is_no_member_that_is_well() -> No
     cluster = Cluster(
         t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}
     )
-    assert judge_member(cluster, "pd0").condition is Condition.UNKNOWN
+    assert evaluate_member(cluster, "pd0").condition is Condition.UNKNOWN
 
 
 @pytest.mark.parametrize(
@@ -222,4 +222,4 @@ def test_a_majority_that_only_the_console_misses_is_not_lost(probe, beat_at, sic
         stores={"tikv1": Store("tikv1", replace(build_pd_store("Up"), beat_at=beat_at))},
         observer=Observer(sick_since=9.0, sick_until=sick_until, late_ms=300.0),
     )
-    assert judge_level(cluster, ()) is level
+    assert evaluate_level(cluster, ()) is level

@@ -7,7 +7,7 @@ import pytest
 from console.cluster.fold import fold_all
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
-from console.model.cluster_level import Level, judge_level, list_reasons
+from console.model.cluster_level import Level, evaluate_level, list_reasons
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.standing_trouble import find_troubles, list_notes
@@ -40,14 +40,14 @@ def test_a_trouble_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dic
     cluster = build_cluster(pd, **regions)
     assert [t.text for t in find_troubles(cluster)] == said
     if pd.state == "Up":
-        assert judge_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
+        assert evaluate_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
 
 
 def test_what_is_worth_a_look_is_no_trouble() -> None:
     cluster = build_cluster(replace(WELL, state="Offline"))
     container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
     cluster = replace(cluster, instances={"tikv0": container})
-    assert judge_level(cluster, ()) is Level.GREEN
+    assert evaluate_level(cluster, ()) is Level.GREEN
     assert list_notes(cluster) == [
         "tikv0 is leaving: 12 regions to move",
         "tikv0: the health check of its container fails",
@@ -65,7 +65,7 @@ def test_every_level_but_green_has_its_reasons() -> None:
         (build_cluster(disconnected), Level.YELLOW, ["tikv0 is ill: PD calls it Disconnected"]),
         (refusing, Level.BLIND, ["the state of the cluster is unknown: pd0: 403 forbidden"]),
     ):
-        assert judge_level(cluster, ()) is level
+        assert evaluate_level(cluster, ()) is level
         assert list_reasons(cluster, ()) == said
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from console.model.cluster import Cluster, Instance, PdStore, Store
 from console.model.component import Role
-from console.model.component_health import judge_store
+from console.model.component_health import evaluate_store
 from console.model.store_return import StoreSigns, find_missing_sign
 
 
@@ -29,11 +29,11 @@ def test_up_counts_only_with_a_heartbeat_since_the_start(
 def test_the_health_of_a_store_rests_on_it() -> None:
     """The guard counts a store as lost until PD has heard from it again."""
 
-    def judge(beat_at: float) -> tuple[bool, str]:
+    def evaluate(beat_at: float) -> tuple[bool, str]:
         store = Store("tikv0", pd=PdStore(1, "tikv0:20160", "Up", 1, 3, 9, 1, beat_at=beat_at))
         container = Instance("tikv0", "tikv0", Role.STORE, "running", started_at=100.0)
-        health = judge_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
+        health = evaluate_store(Cluster(instances={"tikv0": container}, stores={"tikv0": store}), "tikv0")
         return health.failing, health.why
 
-    assert judge(92.0) == (True, "PD has not heard from it since its start")
-    assert judge(101.0) == (False, "PD calls it Up")
+    assert evaluate(92.0) == (True, "PD has not heard from it since its start")
+    assert evaluate(101.0) == (False, "PD calls it Up")

@@ -13,7 +13,7 @@ from console.demo.tape.virtual_session import open_virtual_session, run_in_virtu
 from console.model.cluster import REGION_LIST_KIND, Cluster, RegionChange
 from console.model.fault import InjectionRequest
 from console.model.observation import Observation
-from console.model.region_health import RegionState, judge_regions
+from console.model.region_health import RegionState, evaluate_regions
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
 from console.tikv.pd_client import PdAnswer
@@ -61,7 +61,7 @@ def test_a_change_between_two_lists(second: Observation, change: RegionChange | 
 
 @pytest.mark.parametrize("data", [None, [], {"body": {"regions": [1, {"id": "x"}, {"id": 1, "voters": [[], -1]}]}}])
 def test_any_shape_folds(data: Any) -> None:
-    judge_regions(fold(Cluster(), Observation(1, "pd0", REGION_LIST_KIND, data)))
+    evaluate_regions(fold(Cluster(), Observation(1, "pd0", REGION_LIST_KIND, data)))
 
 
 async def test_a_failure_keeps_the_last_list() -> None:
@@ -93,8 +93,8 @@ async def test_of_thousands_the_troubled_ones_are_listed() -> None:
 
     seen: list[Observation] = []
     await RegionSource(answer, Clock(), seen.append).emit_list()
-    judged = judge_regions(fold_all(seen))
-    assert [health.state for health in judged] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
+    evaluated = evaluate_regions(fold_all(seen))
+    assert [health.state for health in evaluated] == [RegionState.LAGGING] * caps.MAX_LISTED_REGIONS
 
 
 @pytest.mark.thorough
@@ -106,11 +106,13 @@ def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
             assert at_rest < 10, "a calm cluster is asked once"
             await session.operations.inject(InjectionRequest("kill", "tikv1"))
             await asyncio.sleep(3)
-            orphans = {h.region.id for h in judge_regions(session.view().cluster) if h.state is RegionState.NO_LEADER}
+            orphans = {
+                h.region.id for h in evaluate_regions(session.view().cluster) if h.state is RegionState.NO_LEADER
+            }
             assert len(orphans) == 4
             await asyncio.sleep(25)
-            judged = judge_regions(session.view().cluster)
-            assert all(h.leader and h.region.change for h in judged if h.region.id in orphans)
+            evaluated = evaluate_regions(session.view().cluster)
+            assert all(h.leader and h.region.change for h in evaluated if h.region.id in orphans)
             await session.operations.revert_all("enough", disarm=False)
             await asyncio.sleep(90)
             last = session.view().cluster.region_list.at

@@ -49,7 +49,7 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) ->
         await wait_for_marks(session)
         crash(servers, "tikv0", "tikv.log", SNAPSHOT_PANIC)
         await wait_for_name(session, "crash", "tikv0")
-        assert session.judged[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
+        assert session.diagnosed[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
         await session.components.actor.lab.start(f"store@{servers.address['tikv0']}")
         servers.wait()
         assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].started, DEADLINE_S)

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from console.model.component import Role
-from console.model.component_health import judge_components, judge_store
+from console.model.component_health import evaluate_components, evaluate_store
 from console.model.fault import InjectionRequest
 from console.model.platform import OpenError
 from console.model.standing_trouble import list_notes
@@ -80,13 +80,13 @@ async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_adver
     async with open_console(f"local://{servers.id}") as session:
 
         def list_well() -> list[str]:
-            judged = (h for role in (Role.PD, Role.STORE) for h in judge_components(session.view().cluster, role))
-            return [health.name if health.well else "" for health in judged]
+            evaluated = (h for role in (Role.PD, Role.STORE) for h in evaluate_components(session.view().cluster, role))
+            return [health.name if health.well else "" for health in evaluated]
 
         assert await session.wait_until(lambda: list_well() == ["pd0", *STORES], DEADLINE_S), list_well()
 
 
-async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: StandIns) -> None:
+async def test_a_store_is_not_evaluated_by_the_status_port_of_another(servers: StandIns) -> None:
     servers.status["tikv1"] = servers.status["tikv0"]
     servers.start("pd0", "tikv0", "tikv2")
     servers.start("tikv1")
@@ -97,7 +97,7 @@ async def test_a_store_is_not_judged_by_the_status_port_of_another(servers: Stan
             lambda: session.view().cluster.get_port_probe("tikv0").down_since is not None, DEADLINE_S
         )
         cluster = session.view().cluster
-    assert judge_store(cluster, "tikv1").well
+    assert evaluate_store(cluster, "tikv1").well
     assert list_notes(cluster)[0].endswith("own status port: tikv1")
 
 

@@ -20,7 +20,7 @@ from console.faults.kind import Order
 from console.faults.platform import load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.component_health import judge_store, list_components
+from console.model.component_health import evaluate_store, list_components
 from console.model.platform import PlatformError
 from console.model.vocabulary import Symptom
 from console.platforms.processes import membership, platform, tiup, units
@@ -150,7 +150,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIn
         await wait_for(lambda cluster: "tikv3" in cluster.stores and cluster.stores["tikv3"].pd)
         hosts.states |= {"tikv3": "Up", "tikv1": "Offline"}
         hosts.update_pd()
-        await wait_for(lambda cluster: judge_store(cluster, "tikv3").well)
+        await wait_for(lambda cluster: evaluate_store(cluster, "tikv3").well)
         symptoms = {finding.symptom for incident in session.view().incidents for finding in incident.findings}
         assert not symptoms & {Symptom.EXITED, Symptom.DISCONNECTED}
 

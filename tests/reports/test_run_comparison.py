@@ -48,7 +48,7 @@ async def store_series(home: Path, name: str, version: str, recoveries: list[flo
     await db.close()
 
 
-async def test_single_runs_differ_in_their_outcome_and_no_figure_is_judged(tmp_path: Path) -> None:
+async def test_single_runs_differ_in_their_outcome_and_no_figure_is_evaluated(tmp_path: Path) -> None:
     db, good, bad = await store_two_runs(tmp_path)
     found = await Reports(db).compare(bad.id, good.id)
     rows = {r.name: r for r in found.rows}
@@ -66,7 +66,7 @@ async def test_single_runs_differ_in_their_outcome_and_no_figure_is_judged(tmp_p
 
 
 @pytest.mark.thorough
-def test_an_upgrade_is_judged_by_what_lies_beyond_the_noise(
+def test_an_upgrade_is_evaluated_by_what_lies_beyond_the_noise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     asyncio.run(store_series(tmp_path, "old", "8.5.5", [10, 12, 14]))

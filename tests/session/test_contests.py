@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Contest, Diagnosis
 from console.model.incident import Incident
 from console.session.contests import MIN_CONTEST_S, Contests
@@ -10,25 +10,25 @@ from console.session.contests import MIN_CONTEST_S, Contests
 CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 
 
-def build_judged_incident(
+def build_diagnosed_incident(
     between: tuple[str, str] | None = CONTRADICTION, probe: str = "port", over: float | None = None
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     contest = None if between is None else Contest(between, "tikv1", "ask its port", probe)
     answer = Diagnosis("loss", "tikv1", 0.5, "", (), "", contest=contest)
-    return JudgedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), over), answer)
+    return DiagnosedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), over), answer)
 
 
-def list_due(*steps: tuple[float, JudgedIncident], blind: bool = False) -> list[bool]:
+def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> list[bool]:
     contests = Contests()
     return [contests.find_due([j], t, blind=blind) is not None for t, j in steps]
 
 
 def test_what_stays_at_odds_is_looked_into_once() -> None:
     assert list_due(
-        (0, build_judged_incident()),
-        (1, build_judged_incident()),
-        (MIN_CONTEST_S, build_judged_incident()),
-        (20, build_judged_incident()),
+        (0, build_diagnosed_incident()),
+        (1, build_diagnosed_incident()),
+        (MIN_CONTEST_S, build_diagnosed_incident()),
+        (20, build_diagnosed_incident()),
     ) == [
         False,
         False,
@@ -38,7 +38,9 @@ def test_what_stays_at_odds_is_looked_into_once() -> None:
 
 
 def test_the_order_of_two_that_are_nearly_as_likely_changes_nothing() -> None:
-    assert list_due((0, build_judged_incident()), (MIN_CONTEST_S, build_judged_incident(CONTRADICTION[::-1]))) == [
+    assert list_due(
+        (0, build_diagnosed_incident()), (MIN_CONTEST_S, build_diagnosed_incident(CONTRADICTION[::-1]))
+    ) == [
         False,
         True,
     ]
@@ -47,18 +49,20 @@ def test_the_order_of_two_that_are_nearly_as_likely_changes_nothing() -> None:
 def test_a_doubt_that_was_settled_begins_anew() -> None:
     assert (
         list_due(
-            (0, build_judged_incident()), (2, build_judged_incident(None)), (MIN_CONTEST_S, build_judged_incident())
+            (0, build_diagnosed_incident()),
+            (2, build_diagnosed_incident(None)),
+            (MIN_CONTEST_S, build_diagnosed_incident()),
         )
         == [False] * 3
     )
 
 
 def test_what_only_a_human_can_do_and_what_is_over_is_left_alone() -> None:
-    for j in (build_judged_incident(probe=""), build_judged_incident(over=3.0)):
+    for j in (build_diagnosed_incident(probe=""), build_diagnosed_incident(over=3.0)):
         assert list_due((0, j), (MIN_CONTEST_S, j)) == [False, False]
 
 
 def test_from_the_data_plane_alone_the_engine_is_not_asked() -> None:
-    steps = ((0, build_judged_incident(probe="state")), (MIN_CONTEST_S, build_judged_incident(probe="state")))
+    steps = ((0, build_diagnosed_incident(probe="state")), (MIN_CONTEST_S, build_diagnosed_incident(probe="state")))
     assert list_due(*steps, blind=True) == [False, False]
     assert list_due(*steps) == [False, True]

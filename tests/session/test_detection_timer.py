@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster, SourceHealth
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionState, Target
@@ -30,14 +30,14 @@ def build_injection(t: float = 10.0, service: str = "tikv1", id_: str = "x1") ->
 
 def build_incident(
     began: float, component: str = "tikv1", over: float | None = None, id_: str = "i1", **seen: float
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     findings = tuple(Finding(Vantage(v), Symptom.REFUSED, component, began, t, "text") for v, t in seen.items())
     incident = Incident(id_, began, began, findings, (component,), over, cause_ended=over)
-    return JudgedIncident(incident, Diagnosis("kill", component, 0.9, "", (), ""))
+    return DiagnosedIncident(incident, Diagnosis("kill", component, 0.9, "", (), ""))
 
 
-def replace_findings(judged: JudgedIncident, *findings: Finding) -> JudgedIncident:
-    return replace(judged, incident=replace(judged.incident, findings=findings))
+def replace_findings(diagnosed: DiagnosedIncident, *findings: Finding) -> DiagnosedIncident:
+    return replace(diagnosed, incident=replace(diagnosed.incident, findings=findings))
 
 
 def build_foreign_injection() -> Injection:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.incident import Incident
 from console.model.view import ComponentDetails
@@ -16,8 +16,8 @@ from console.settings import DiagnoseSettings
 
 
 class FakePipeline:
-    def __init__(self, *judged: JudgedIncident) -> None:
-        self.judged = judged
+    def __init__(self, *diagnosed: DiagnosedIncident) -> None:
+        self.diagnosed = diagnosed
 
 
 class Diagnoser:
@@ -30,18 +30,18 @@ class Diagnoser:
     def streaming(self) -> bool:
         return self.run is not None and self.run.status is DiagnosisStatus.STREAMING
 
-    def answer_by_rules(self, judged: JudgedIncident, note: str = "") -> None:
-        self.asked.append(judged.incident.id)
+    def answer_by_rules(self, diagnosed: DiagnosedIncident, note: str = "") -> None:
+        self.asked.append(diagnosed.incident.id)
 
-    def revise_answer(self, judged: JudgedIncident) -> None:
+    def revise_answer(self, diagnosed: DiagnosedIncident) -> None:
         return
 
 
-def build_judged_incident(
+def build_diagnosed_incident(
     incident: str, component: str, over: float | None = None, severity: str = "warning"
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     diagnosis = Diagnosis("pause", component, 0.9, "", (), "", severity=severity)
-    return JudgedIncident(Incident(incident, 1.0, 1.0, (), (component,), over, cause_ended=over), diagnosis)
+    return DiagnosedIncident(Incident(incident, 1.0, 1.0, (), (component,), over, cause_ended=over), diagnosis)
 
 
 async def inspect_nothing(component: str) -> ComponentDetails:
@@ -65,9 +65,9 @@ def _no_key(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_one_that_is_meant_else_the_newest_that_lasts(asked: str, answered: list[str]) -> None:
     diagnoser = Diagnoser()
     watch = FakePipeline(
-        build_judged_incident("i1", "tikv1"),
-        build_judged_incident("i2", "tikv2"),
-        build_judged_incident("i3", "pd0", over=9.0),
+        build_diagnosed_incident("i1", "tikv1"),
+        build_diagnosed_incident("i2", "tikv2"),
+        build_diagnosed_incident("i3", "pd0", over=9.0),
     )
     said = create_policy(watch, diagnoser).diagnose_now(asked)
     assert diagnoser.asked == answered
@@ -77,11 +77,11 @@ def test_the_one_that_is_meant_else_the_newest_that_lasts(asked: str, answered: 
 def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:
     writing = DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0)
     diagnoser = Diagnoser(writing)
-    watch = FakePipeline(build_judged_incident("i1", "tikv1"))
+    watch = FakePipeline(build_diagnosed_incident("i1", "tikv1"))
     asking = create_policy(watch, diagnoser)
     asking.diagnose_now("i1")
     diagnoser.asked.clear()
-    watch.judged += (build_judged_incident("i2", "tikv2", severity="critical"),)
+    watch.diagnosed += (build_diagnosed_incident("i2", "tikv2", severity="critical"),)
     assert asking.follow_incidents(10.0) == []
     assert diagnoser.asked == []
     diagnoser.run = DiagnosisRun("i1", "a-model", DiagnosisStatus.DONE, 1.0)
@@ -91,20 +91,20 @@ def test_a_model_that_writes_is_not_interrupted_by_another_incident() -> None:
 
 def test_a_slow_model_on_an_ended_incident_does_not_hold_up_a_new_one() -> None:
     diagnoser = Diagnoser(DiagnosisRun("i1", "a-model", DiagnosisStatus.STREAMING, 1.0))
-    watch = FakePipeline(build_judged_incident("i1", "tikv1", over=5.0), build_judged_incident("i2", "tikv2"))
+    watch = FakePipeline(build_diagnosed_incident("i1", "tikv1", over=5.0), build_diagnosed_incident("i2", "tikv2"))
     create_policy(watch, diagnoser).follow_incidents(10.0)
     assert diagnoser.asked == ["i2"]
 
 
 def test_the_worst_that_lasts_is_shown_and_the_next_once_that_is_over() -> None:
     """A newer incident, which is often a minor one, does not replace the most important on the screen."""
-    diagnoser, watch = Diagnoser(), FakePipeline(build_judged_incident("i1", "tikv1", severity="critical"))
+    diagnoser, watch = Diagnoser(), FakePipeline(build_diagnosed_incident("i1", "tikv1", severity="critical"))
     follows = create_policy(watch, diagnoser)
     assert [j.incident.id for j in follows.follow_incidents(10.0)] == ["i1"]
     diagnoser.run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0)
-    watch.judged = (*watch.judged, build_judged_incident("i2", "pd0"))
+    watch.diagnosed = (*watch.diagnosed, build_diagnosed_incident("i2", "pd0"))
     assert [j.incident.id for j in follows.follow_incidents(11.0)] == ["i2"]
     assert diagnoser.asked == ["i1"]
-    watch.judged = (build_judged_incident("i1", "tikv1", over=12.0, severity="critical"), watch.judged[1])
+    watch.diagnosed = (build_diagnosed_incident("i1", "tikv1", over=12.0, severity="critical"), watch.diagnosed[1])
     assert follows.follow_incidents(13.0) == []
     assert diagnoser.asked == ["i1", "i2"]

@@ -70,7 +70,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     components = SimpleNamespace(
         actor=actor,
         clock=SimpleNamespace(now=lambda: NOW, wall=time.time, speed=1.0),
-        pipeline=SimpleNamespace(cluster=Cluster(), judged=()),
+        pipeline=SimpleNamespace(cluster=Cluster(), evaluated=()),
     )
     operations = Operations(
         cast(SessionResources, components),

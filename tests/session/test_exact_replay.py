@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.fault import InjectionRequest
 from console.observe.record import read_record
-from console.reports.incident_report import judge_record
+from console.reports.incident_report import evaluate_record
 from console.session.components import SessionResources
 from console.session.flight_recorder import Recording
 
@@ -36,13 +36,13 @@ def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: l
                 await asyncio.sleep(seconds)
                 await session.operations.revert_all("enough", disarm=False)
         recording.close()
-        return session.judged
+        return session.diagnosed
 
     with tempfile.TemporaryDirectory() as folder:
         recording = Recording(Path(folder), "lab", {}, megabytes=32)
         with mock.patch(
             "console.demo.tape.virtual_session.SessionResources", partial(SessionResources, recording=recording)
         ):
-            judged = run_in_virtual_time(run_session(recording))
-        assert judged
-        assert judge_record(read_record(recording.path), blind=blind).judged == judged
+            diagnosed = run_in_virtual_time(run_session(recording))
+        assert diagnosed
+        assert evaluate_record(read_record(recording.path), blind=blind).diagnosed == diagnosed

@@ -16,7 +16,7 @@ from console.session.components import SessionResources
 from console.session.watch_feeds import RepositoryFeed
 from console.storage import Database, watch_news
 
-from .test_ticket_keeper import WALL_OFFSET, build_judged_incident
+from .test_ticket_keeper import WALL_OFFSET, build_diagnosed_incident
 
 
 class FeedSession:
@@ -56,15 +56,15 @@ async def test_every_running_console_is_told_once(db: Database) -> None:
 async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Database) -> None:
     for at, text in ((-7 * 3600.0, "long ago"), (-500.0, "<telemetry> two gRPC threads"), (105.0, "afterwards")):
         await watch_news.add_event(db, text, build_event(at, text))
-    changes = await FeedSession(db).feed.list_changes_before(build_judged_incident())
+    changes = await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
     assert changes == ("10 min before: push ann/shop: <telemetry> two gRPC threads (ann)",)
-    text = build_bundle(build_judged_incident().incident, Cluster(), changes=changes).text
+    text = build_bundle(build_diagnosed_incident().incident, Cluster(), changes=changes).text
     assert "CHANGED IN REPOSITORIES BEFORE IT" in text
     assert "‹telemetry› two gRPC threads" in text
 
 
 async def test_nobody_who_is_to_find_out_by_himself_is_helped(db: Database) -> None:
     await watch_news.add_event(db, "a", build_event(1.0, "drill: kill tikv1"))
-    assert await FeedSession(db).feed.list_changes_before(build_judged_incident())
+    assert await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
     for session in (FeedSession(db, hidden=True), FeedSession(db, embedded=True), FeedSession(None)):
-        assert await session.feed.list_changes_before(build_judged_incident()) == ()
+        assert await session.feed.list_changes_before(build_diagnosed_incident()) == ()

@@ -13,7 +13,7 @@ from typing import Any, cast
 import pytest
 
 from console.diagnose.llm.bundle import build_bundle
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Target
@@ -35,15 +35,15 @@ KILL_INJECTION = Injection("x1", "lab", "kill", (Target("tikv1", "c", "n", "s"),
 WALL_OFFSET = 10_000.0
 
 
-def build_judged_incident(
+def build_diagnosed_incident(
     id_: str = "i1", severity: str = "critical", *, sure: bool = True, over: float | None = None
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     findings = (
         Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 100.0, 100.0, "refuses connections"),
         Finding(Vantage.DOCKER, Symptom.EXITED, "tikv1", 100.1, 100.1, "exited with code 137"),
     )
     said = Diagnosis("kill", "tikv1", 0.9, "it was killed", (), "start it", severity=severity)
-    return JudgedIncident(Incident(id_, 100.0, 100.0, findings, ("tikv1",), over, sure), said)
+    return DiagnosedIncident(Incident(id_, 100.0, 100.0, findings, ("tikv1",), over, sure), said)
 
 
 @dataclass
@@ -52,7 +52,7 @@ class TicketSession:
 
     db: Database
     now: float = 110.0
-    seen: list[JudgedIncident] = field(default_factory=list)
+    seen: list[DiagnosedIncident] = field(default_factory=list)
     told: list[SessionEvent] = field(default_factory=list)
 
     actor: Any = None
@@ -84,7 +84,7 @@ async def world(tmp_path: Path) -> AsyncIterator[TicketSession]:
 
 
 def test_the_cause_is_the_hardest_fact_whoever_saw_it_first() -> None:
-    incident = build_judged_incident().incident
+    incident = build_diagnosed_incident().incident
     assert (
         identify_cause(incident)
         == identify_cause(replace(incident, findings=incident.findings[::-1]))
@@ -96,8 +96,8 @@ def build_finding(symptom: Symptom, **fields: Any) -> Finding:
     return Finding(Vantage.PROBE, symptom, "tikv1", 100.0, 100.0, "text", **fields)
 
 
-def replace_incident(judged: JudgedIncident, **fields: Any) -> JudgedIncident:
-    return replace(judged, incident=replace(judged.incident, **fields))
+def replace_incident(diagnosed: DiagnosedIncident, **fields: Any) -> DiagnosedIncident:
+    return replace(diagnosed, incident=replace(diagnosed.incident, **fields))
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_a_ticket_is_named_by_its_fact_and_as_stored_tickets_are(first: Finding,
 @pytest.mark.parametrize("is_fatal", [True, False])
 async def test_a_memory_limit_counts_as_downtime_if_it_kills(world: TicketSession, is_fatal: bool) -> None:
     limit, death = (build_finding(s, fault=FaultWord.MEMORY) for s in (Symptom.MEMORY_LIMITED, Symptom.EXITED))
-    world.seen = [replace_incident(build_judged_incident(), findings=(limit,))]
+    world.seen = [replace_incident(build_diagnosed_incident(), findings=(limit,))]
     assert await world.update_tickets() == ()
     world.seen = [replace_incident(world.seen[0], findings=(limit, death) if is_fatal else (limit,), ended=109.0)]
     (ticket,) = await world.update_tickets()
@@ -131,9 +131,9 @@ async def test_a_memory_limit_counts_as_downtime_if_it_kills(world: TicketSessio
 
 async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: TicketSession) -> None:
     """The first incident ends when the second begins, and a late finding of it does not close the ticket again."""
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     await world.update_tickets()
-    first, second = build_judged_incident(over=106.0), replace_incident(build_judged_incident("i2"), began=106.0)
+    first, second = build_diagnosed_incident(over=106.0), replace_incident(build_diagnosed_incident("i2"), began=106.0)
     late = replace_incident(first, findings=(*first.incident.findings, build_finding(Symptom.LEADERS_LEFT)))
     for earlier in (first, late):
         world.seen = [earlier, second]
@@ -142,19 +142,19 @@ async def test_the_same_fault_before_the_recovery_reopens_its_ticket(world: Tick
 
 
 async def test_a_ticket_dates_its_figures_and_offers_no_action_after_the_cause(world: TicketSession) -> None:
-    world.seen = [judged := build_judged_incident()]
+    world.seen = [diagnosed := build_diagnosed_incident()]
     (ticket,) = await world.update_tickets()
     assert (ticket.narrative, ticket.action) == ("it was killed (As of 02:48:30 UTC.)", "start it")
-    world.seen = [replace(judged, diagnosis=replace(judged.diagnosis, narrative="It is back.", is_over=True))]
+    world.seen = [replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, narrative="It is back.", is_over=True))]
     (ticket,) = await world.update_tickets()
     assert (ticket.is_open, ticket.narrative, ticket.action) == (True, "It is back.", "")
 
 
 async def test_what_wakes_nobody_is_no_ticket(world: TicketSession) -> None:
     world.seen = [
-        build_judged_incident("a", sure=False),
-        build_judged_incident("b", "info"),
-        build_judged_incident("c", sure=False, over=101.0),
+        build_diagnosed_incident("a", sure=False),
+        build_diagnosed_incident("b", "info"),
+        build_diagnosed_incident("c", sure=False, over=101.0),
     ]
     assert await world.update_tickets() == ()
 
@@ -163,10 +163,10 @@ async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ticket_keeper, "BEAT_S", 0.01)
-    world.seen = [build_judged_incident(sure=False)]
+    world.seen = [build_diagnosed_incident(sure=False)]
     task = asyncio.create_task(world.keeper.run())
     await asyncio.sleep(0.05)
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     async with asyncio.timeout(10):
         while not await world.ticket_book.list_tickets():  # noqa: ASYNC110 - a database reports no changes
             await asyncio.sleep(0.01)
@@ -174,19 +174,19 @@ async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
 
 
 async def test_an_incident_is_kept_until_it_is_over(world: TicketSession) -> None:
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets()
     assert (kept.state, kept.incident, kept.severity, kept.began_wall) == (
         TicketState.OPEN, "i1", "critical", WALL_OFFSET + 100.0,
     )  # fmt: skip
     assert kept.evidence[0] == "+0.0 s probe: refuses connections"
-    world.seen = [build_judged_incident(over=105.0)]
+    world.seen = [build_diagnosed_incident(over=105.0)]
     (kept,) = await world.update_tickets()
     assert (kept.state, kept.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
 
 
 async def test_what_was_injected_is_told_after_the_reveal_alone(world: TicketSession) -> None:
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))
     assert kept.injection == ""
     (kept,) = await world.update_tickets(FaultRemoved(108.0, KILL_INJECTION))
@@ -194,9 +194,9 @@ async def test_what_was_injected_is_told_after_the_reveal_alone(world: TicketSes
 
 
 async def test_answers_and_runs_are_linked_though_they_come_before_the_ticket(world: TicketSession) -> None:
-    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_judged_incident().diagnosis)
+    run = DiagnosisRun("i1", "model-x", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     ended = cast(Any, SimpleNamespace(id="r1", began_wall=WALL_OFFSET, ended_wall=WALL_OFFSET + 109.0))
-    world.now, world.seen = 100.5, [build_judged_incident()]
+    world.now, world.seen = 100.5, [build_diagnosed_incident()]
     assert await world.update_tickets(DiagnosisDone(100.6, run)) == (), "its cause has no name yet"
     world.now = 110.0
     (kept,) = await world.update_tickets(RunEnded(110.0, ended))
@@ -204,13 +204,13 @@ async def test_answers_and_runs_are_linked_though_they_come_before_the_ticket(wo
 
 
 async def test_the_rules_own_opinion_is_no_diagnosis_somebody_asked_for(world: TicketSession) -> None:
-    world.seen = [build_judged_incident()]
-    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 100.5, diagnosis=build_judged_incident().diagnosis)
+    world.seen = [build_diagnosed_incident()]
+    run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     assert [t.state for t in await world.update_tickets(DiagnosisDone(100.6, run))] == [TicketState.OPEN]
 
 
 async def test_what_a_dead_console_left_lasting_is_over_where_all_is_well(world: TicketSession) -> None:
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     await world.update_tickets()
     later = TicketSession(world.db, now=1000.0)
     assert [t.is_open for t in await later.update_tickets()] == [False]
@@ -219,7 +219,7 @@ async def test_what_a_dead_console_left_lasting_is_over_where_all_is_well(world:
 
 async def test_a_console_that_is_there_ends_its_own_tickets(world: TicketSession) -> None:
     """The incident may not be visible from another console."""
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     await world.update_tickets()
     living = os.getppid()
     values = ("lab/1", CONSOLE_LEASE, "other", living, read_boot_id(), read_boot_clock(), read_boot_clock() + 60)
@@ -230,7 +230,7 @@ async def test_a_console_that_is_there_ends_its_own_tickets(world: TicketSession
 
 async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketSession, tmp_path: Path) -> None:
     await world.db.close()
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     await world.keeper.write_tickets()
     await world.keeper.write_tickets()
     (said,) = world.told
@@ -245,7 +245,7 @@ async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketS
 async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     with monkeypatch.context() as broken:
         broken.setattr(ticket_keeper, "identify_cause", lambda _: 1 / 0)
         await world.keeper.write_tickets()
@@ -257,25 +257,26 @@ async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
 
 
 async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(world: TicketSession) -> None:
-    world.seen = [build_judged_incident()]
+    world.seen = [build_diagnosed_incident()]
     await world.update_tickets(
         Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION), FaultRemoved(108.0, KILL_INJECTION)
     )
-    world.seen = [build_judged_incident(over=105.0)]
+    world.seen = [build_diagnosed_incident(over=105.0)]
     await world.update_tickets()
     again = TicketSession(world.db, now=2000.0)
-    told = await again.keeper.describe_earlier_tickets(build_judged_incident("i9"))
+    told = await again.keeper.describe_earlier_tickets(build_diagnosed_incident("i9"))
     assert told == (
         "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 90 %",
     )
     back = replace(
-        build_judged_incident("i9"), incident=replace(build_judged_incident("i9").incident, began=1990.0, opened=1990.0)
+        build_diagnosed_incident("i9"),
+        incident=replace(build_diagnosed_incident("i9").incident, began=1990.0, opened=1990.0),
     )
     again.seen = [back]
     await again.update_tickets()
     assert await again.keeper.describe_earlier_tickets(back) == (
         "tikv1 exited: the same for the 2. time since 1970-01-01 02:48",
     )
-    text = build_bundle(build_judged_incident("i9").incident, Cluster(), (), told).text
+    text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), told).text
     assert "EARLIER INCIDENTS LIKE IT" in text
     assert "x1" not in text

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
@@ -53,12 +53,12 @@ def build_injection(kind: str = "pause") -> Injection:
     return Injection("x1", "lab", kind, (Target("tikv1", "c1", "lab-tikv1-1", "2026-11-20T12:00:00Z"),), called=5.0)
 
 
-def build_judged_incident(
+def build_diagnosed_incident(
     fault: str, component: str | None = "tikv1", began: float = 5.2, seen: float = 6.5
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     finding = Finding(Vantage.PROBE, Symptom.SILENT, component, began, seen, "silent")
     places = () if component is None else (component,)
-    return JudgedIncident(
+    return DiagnosedIncident(
         Incident("i1", began, seen, (finding,), places), replace(build_diagnosis(fault, began), component="tikv1")
     )
 
@@ -67,17 +67,18 @@ def test_every_rollback_says_how_well_it_was_seen() -> None:
     line, tone = score_injection(
         build_injection(),
         build_revert("pause"),
-        [build_judged_incident("kill", "tikv2"), build_judged_incident("pause")],
+        [build_diagnosed_incident("kill", "tikv2"), build_diagnosed_incident("pause")],
     )
     assert line == "seen after 1.5 s, rightly named pause of tikv1"
     assert tone == "good"
-    assert score_injection(build_injection(), build_revert("pause"), [build_judged_incident("loss")])[1] == "warn"
+    assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("loss")])[1] == "warn"
 
 
 @pytest.mark.parametrize(
-    "others", [[], [build_judged_incident("kill", "tikv2")], [build_judged_incident("pause", began=1.0, seen=2.0)]]
+    "others",
+    [[], [build_diagnosed_incident("kill", "tikv2")], [build_diagnosed_incident("pause", began=1.0, seen=2.0)]],
 )
-def test_what_was_missed_is_said(others: list[JudgedIncident]) -> None:
+def test_what_was_missed_is_said(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), build_revert("pause"), others)
     assert line.startswith("missed: pause of tikv1")
     assert tone == "warn"
@@ -90,7 +91,7 @@ def test_what_is_done_through_one_member_is_seen_of_pd() -> None:
     stopped = replace(
         build_injection("scheduling-stopped"), targets=(Target("pd1", "c1", "lab-pd1-1", "2026-11-20T12:00:00Z"),)
     )
-    answer = build_judged_incident("scheduling-stopped", "pd")
+    answer = build_diagnosed_incident("scheduling-stopped", "pd")
     found = replace(answer, diagnosis=replace(answer.diagnosis, component="pd"))
     over = replace(build_revert("scheduling-stopped"), component="pd1")
     assert score_injection(stopped, over, [found])[0].endswith("rightly named scheduling-stopped of pd")
@@ -98,11 +99,11 @@ def test_what_is_done_through_one_member_is_seen_of_pd() -> None:
 
 
 def test_an_onset_between_two_readings_is_dated_from_the_first() -> None:
-    assert score_injection(build_injection(), build_revert("pause"), [build_judged_incident("pause", began=3.2)])[
+    assert score_injection(build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2)])[
         0
     ].startswith("seen after 1.5 s")
     assert score_injection(
-        build_injection(), build_revert("pause"), [build_judged_incident("pause", began=3.2, seen=3.9)]
+        build_injection(), build_revert("pause"), [build_diagnosed_incident("pause", began=3.2, seen=3.9)]
     )[0].startswith("missed")
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.cluster_level import Level
-from console.model.consistency import CheckPhase, CheckState, CheckTick, Ending, Judgement, Operation, Verdict
+from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Ending, Operation, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.model.fault import InjectionState
 from console.model.listed_rows import (
@@ -554,19 +554,19 @@ def build_checking(*, is_violated: bool = False) -> View:
         CheckTick(t, t + 1, ("rwca", "crwr" if t < FAULT_AT else ("----", "---?", "xxxx")[t % 3], "warc") * 3)
         for t in range(int(FAULT_AT) - 30, int(FAULT_AT) + 12)
     )
-    judgement = Judgement(Verdict.VALID, checked=4812, unknown=7)
+    analysis = Analysis(Verdict.VALID, checked=4812, unknown=7)
     if is_violated:
         evidence = (
             Operation(5, "write", 44, Ending.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
             Operation(3, "read", 41, Ending.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
         )
         reason = "Client 3 read 41 from tikv2 at 294.4 s, although the write of 44 was acknowledged at 291.9 s."
-        judgement = Judgement(Verdict.VIOLATED, reason, evidence, 4812, 7)
+        analysis = Analysis(Verdict.VIOLATED, reason, evidence, 4812, 7)
     check = CheckState(
         "run",
         CheckPhase.RECORDING,
         ticks[0].began,
-        judgement,
+        analysis,
         None,
         31,
         12.0,

@@ -8,7 +8,7 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
+from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, LastWords
 from console.model.private_text import hide_private
 from console.model.view import Timer
@@ -57,8 +57,8 @@ def build_fault(zero: float) -> Timer:
 
 
 def test_the_card_says_which_faults_each_check_covered_and_how_it_read() -> None:
-    first = CheckState("a", CheckPhase.ENDED, judgement=Judgement(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
-    second = CheckState("b", CheckPhase.ENDED, judgement=Judgement(Verdict.VIOLATED), recorded=(105.0, 125.0))
+    first = CheckState("a", CheckPhase.ENDED, analysis=Analysis(Verdict.VALID, checked=9), recorded=(5.0, 32.0))
+    second = CheckState("b", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED), recorded=(105.0, 125.0))
     rows = read_card(*map(build_fault, range(10, 130, 20)), checks=(first, replace(second, was_stale=True)))
     assert "checked throughout fault 1 and during a part of fault 2, with reads from leaders" in rows
     assert any(row.startswith("checked throughout fault 6, with stale reads from followers") for row in rows)
@@ -88,7 +88,7 @@ def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     pipeline = end_server("tikv1", 137)
     timing = DetectionTiming()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
-    timing.update([injection], pipeline.judged, None, pipeline.cluster)
+    timing.update([injection], pipeline.evaluated, None, pipeline.cluster)
     row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
     assert " s, not named" in row
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.cluster_level import Level, judge_level
+from console.model.cluster_level import Level, evaluate_level
 from console.model.fault import InjectionState
 from console.model.fault_outcome import build_outcome
 from console.model.view import View
@@ -200,7 +200,7 @@ def list_fault_figures(view: View) -> list[tuple[str, str]]:
 def starve(view: View) -> View:
     observer = replace(view.cluster.observer, sick_until=view.now + 5, late_ms=3000.0)
     cluster = replace(view.cluster, observer=observer)
-    return replace(view, cluster=cluster, level=judge_level(cluster, view.incidents))
+    return replace(view, cluster=cluster, level=evaluate_level(cluster, view.incidents))
 
 
 @pytest.mark.thorough

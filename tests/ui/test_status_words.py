@@ -7,7 +7,7 @@ import pytest
 from console.model.changed_copy import replace
 from console.model.cluster_level import Level
 from console.model.cluster_status import build_cluster_status
-from console.model.consistency import CheckPhase, CheckState, Judgement, Verdict
+from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.fault import InjectionState
 from console.model.view import DrillSheet, Mode
 from console.ui.status_words import (
@@ -63,7 +63,7 @@ def test_a_cluster_in_trouble_is_not_called_healthy_because_nobody_here_did_it()
 
 def test_a_violation_stands_after_its_check_has_ended() -> None:
     view = fakes.build_view()
-    check = CheckState("run", CheckPhase.ENDED, judgement=Judgement(Verdict.VIOLATED))
+    check = CheckState("run", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED))
     assert (
         build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.words
         == "data violated"

@@ -88,7 +88,7 @@ class ReplicaChecker(Checker):
         return OracleResult(self.oracle, 0, tested)
 
     async def _compare_ballast(self) -> list[str]:
-        """Return a sentence for each range whose ballast has changed. Raises PlatformError if none can be judged."""
+        """Return a sentence for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
         differences = []
         is_complete = True
         for prefix, written in self._ballast.items():

@@ -30,25 +30,25 @@ class _IntervalDetector(Detector):
     tuning: Tuning
 
     def __init__(self) -> None:
-        self._judged_at = -1.0
+        self._evaluated_at = -1.0
         self._run = 0
         self._series = Baseline(self.tuning)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the intervals that are new."""
+        """Evaluate the intervals that are new."""
         load = cluster.workload
         is_off = is_load_off(cluster) and not load.by_check
         if load.counters.restarts != self._run or load.finished or is_off:
             self._run = load.counters.restarts
             self._series = Baseline(self.tuning)
             ledger.clear_all(self.raises)
-        for interval in find_newer_intervals(load, self._judged_at):
-            self._judged_at = interval.t
+        for interval in find_newer_intervals(load, self._evaluated_at):
+            self._evaluated_at = interval.t
             if not ledger.noise.is_void(Signal.PACE):
-                self._judge_interval(interval, load, ledger)
+                self._evaluate_interval(interval, load, ledger)
 
     @abstractmethod
-    def _judge_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None: ...
+    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None: ...
 
 
 class ThroughputDetector(_IntervalDetector):
@@ -60,7 +60,7 @@ class ThroughputDetector(_IntervalDetector):
     raises = (Symptom.STALLED, Symptom.FALLEN)
     tuning = THROUGHPUT_TUNING
 
-    def _judge_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
+    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
         series = self._series
         alone = not load.by_stores
         # The client's own total tells what it did before the session.
@@ -89,7 +89,7 @@ class ClientLatencyDetector(_IntervalDetector):
     raises = (Symptom.CLIENT_SLOW,)
     tuning = LATENCY_TUNING
 
-    def _judge_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
+    def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
         if now.mean_us is not None and now.count >= MIN_OPS_PER_S * max(1.0, now.seconds):
             self._series.add_value(now.t, now.mean_us / 1000)
             ledger.report_series(Symptom.CLIENT_SLOW, None, self._series, alone=not load.by_stores)
@@ -130,14 +130,14 @@ class ClientLogDetector(Detector):
         self._complaints: set[tuple[str, Complaint]] = set()  # that have a finding
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the age of the last line, and each complaint."""
+        """Evaluate the age of the last line, and each complaint."""
         load = cluster.workload
         if (
             load.last_summary is not None
             and load.counted_by == "client"
             and len(load.intervals) >= THROUGHPUT_TUNING.warm_up
         ):
-            _judge_silence(load.last_summary, cluster, ledger)
+            _evaluate_silence(load.last_summary, cluster, ledger)
         self._first_line = load.last_line if self._first_line is None else self._first_line
         present = {key: c for key, c in load.complaints.items() if cluster.t - c.at <= COMPLAINT_LASTS_S}
         for name, kind in self._complaints - present.keys():
@@ -153,7 +153,7 @@ class ClientLogDetector(Detector):
                 ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=alone)
 
 
-def _judge_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> None:
     load = cluster.workload
     instance = next((c for c in cluster.instances.values() if c.role is Role.LOAD), None)
     name = instance.service if instance else "ycsb"
@@ -184,7 +184,7 @@ class ViolationDetector(Detector):
         check = cluster.consistency
         if check is not None and check.violated_at is not None and check.run != self._reported:
             self._reported = check.run
-            sentence = check.judgement.reason.removesuffix(".")
+            sentence = check.analysis.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
                 Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=sentence, fault=FaultWord.INCONSISTENCY

@@ -27,16 +27,16 @@ class HungDiskDetector(Detector):
         self._behind: dict[str, tuple[int | None, float]] = {}  # by member: the entry at which it lags, and since when
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every store with a new scrape, and every member."""
+        """Evaluate every store with a new scrape, and every member."""
         for name, metrics in self._samples.take_scrapes(cluster):
-            self._judge_store(name, metrics, cluster, ledger)
+            self._evaluate_store(name, metrics, cluster, ledger)
         for name in list(self._still_since):
             if not _is_observed(name, cluster):
                 self._clear_store(name, cluster.t, ledger)
         for member in cluster.members.values():
-            self._judge_member(member, cluster, ledger)
+            self._evaluate_member(member, cluster, ledger)
 
-    def _judge_store(self, name: str, metrics: StoreMetrics, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_store(self, name: str, metrics: StoreMetrics, cluster: Cluster, ledger: Ledger) -> None:
         score = metrics.values.get("slow_score", 0.0)
         is_score_rising = score >= max(MIN_RISING_SCORE, self._scores.get(name, 0.0))
         self._scores[name] = score
@@ -55,7 +55,7 @@ class HungDiskDetector(Detector):
         self._still_since.pop(name, None)
         ledger.clear(Symptom.DISK_HANGS, name, t)
 
-    def _judge_member(self, member: Member, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_member(self, member: Member, cluster: Cluster, ledger: Ledger) -> None:
         name = member.name
         probe = cluster.get_probe(name, "etcd")
         newest = max((other.applied or 0 for other in cluster.members.values()), default=0)

@@ -41,7 +41,7 @@ class InstanceDetector(Detector):
         self._last_event: EngineEvent | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every watched instance, unless it was well and has not changed."""
+        """Evaluate every watched instance, unless it was well and has not changed."""
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event = cluster.events[-1]
             self._well = {}
@@ -50,19 +50,19 @@ class InstanceDetector(Detector):
                 for symptom in self.raises:
                     ledger.clear(symptom, name, WITHDRAWN)
             elif c.role in _WATCHED_ROLES and self._well.get(name) is not c:
-                self._judge_instance(c, cluster, ledger)
+                self._evaluate_instance(c, cluster, ledger)
                 if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
                     self._well[name] = c
 
-    def _judge_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         name = c.service
         events = [e for e in cluster.events if e.service == c.service]
         # Between two runs of a crash loop the instance is restarting: it has not returned yet.
         is_down = c.state in _DOWN_STATES or (c.state == "restarting" and (c.died > 0 or bool(c.reason)))
         if not is_down:
             self._ran.add(name)
-        self._judge_stop_request(c, events, is_down, cluster.t, ledger)
-        self._judge_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster, ledger)
+        self._evaluate_stop_request(c, events, is_down, cluster.t, ledger)
+        self._evaluate_exit(c, events, is_down and not self._is_end_harmless(c, cluster), cluster, ledger)
         is_cut = c.networks == () and c.state in ("running", "paused")
         cut_at = _find_latest(events, "connect", "disconnect")
         pause = FaultWord.CLIENT_PAUSED if c.role is Role.LOAD else FaultWord.PAUSE
@@ -78,7 +78,7 @@ class InstanceDetector(Detector):
                 ledger.clear(symptom, name, t)
 
     @staticmethod
-    def _judge_stop_request(c: Instance, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
+    def _evaluate_stop_request(c: Instance, events: list[EngineEvent], is_down: bool, t: float, ledger: Ledger) -> None:
         asked_at = _find_stop_request(events)
         is_obeyed = c.died_at is not None and c.died_at >= asked_at
         if c.role is not Role.LOAD and not is_down and not is_obeyed and t - asked_at < MAX_STOPPING_S:
@@ -86,7 +86,7 @@ class InstanceDetector(Detector):
         else:
             ledger.clear(Symptom.STOPPING, c.service, t)
 
-    def _judge_exit(
+    def _evaluate_exit(
         self, c: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
         name = c.service
@@ -245,24 +245,24 @@ class LimitDetector(Detector):
     def __init__(self) -> None:
         self._samples = Samples()
         self._usual: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
-        self._judged: dict[str, Mapping[str, int]] = {}
+        self._evaluated: dict[str, Mapping[str, int]] = {}
         self._stats: dict[str, deque[InstanceStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the limits and the samples that are new."""
+        """Evaluate the limits and the samples that are new."""
         for name, c in cluster.instances.items():
             if c.role not in _WATCHED_ROLES:
                 continue
-            if c.limits and c.limits is not self._judged.get(name):
-                self._judged[name] = c.limits
-                self._judge_limits(c, cluster, ledger)
+            if c.limits and c.limits is not self._evaluated.get(name):
+                self._evaluated[name] = c.limits
+                self._evaluate_limits(c, cluster, ledger)
             if c.stats is None:
                 ledger.clear(Symptom.THROTTLED, name, cluster.t)
             elif c.stats.throttled_pct is not None and self._samples.take(name, c.stats.at):
                 self._stats[name].append(c.stats)
-                self._judge_throttling(name, cluster, ledger)
+                self._evaluate_throttling(name, cluster, ledger)
 
-    def _judge_limits(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_limits(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         """Report a limit that is lower than before. One that harms nobody becomes the usual one in time."""
         limits = c.limits
         t = _find_update(c.service, cluster, cluster.t)
@@ -286,7 +286,7 @@ class LimitDetector(Detector):
                 self._usual[key] = limit
                 ledger.clear(symptom, c.service, t)
 
-    def _judge_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
         samples = self._stats[name]
         throttled = [s for s in samples if s.throttled_pct]
         waited = sum(s.throttled_pct or 0.0 for s in throttled)

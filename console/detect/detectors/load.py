@@ -48,13 +48,13 @@ class _Meter:
 
     def __init__(self, signal: Signal, tuning: Tuning) -> None:
         self.signal = signal
-        self.judged_at = -1.0
+        self.evaluated_at = -1.0
         self._ratios = Baseline(tuning)
         self._usual: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
         self._votes: Counter[str] = Counter()  # the rounds of an excess by their hot store; "" for none
 
-    def judge_round(self, now: _Round, ledger: Ledger) -> None:
-        self.judged_at = now.ended
+    def evaluate_round(self, now: _Round, ledger: Ledger) -> None:
+        self.evaluated_at = now.ended
         ratios = self._ratios
         if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
             return
@@ -112,7 +112,7 @@ class ForeignLoadDetector(Detector):
         self._meters: tuple[_Meter, ...] = ()
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge each measure once every store has been sampled again."""
+        """Evaluate each measure once every store has been sampled again."""
         check = cluster.consistency
         # The consistency check adds a load of its own, which is steady only while it records.
         is_unsteady = check is not None and check.phase in (CheckPhase.STARTING, CheckPhase.FINISHING)
@@ -122,10 +122,10 @@ class ForeignLoadDetector(Detector):
             self._meters = _Meter(Signal.REQUESTS, REQUESTS_PER_OP), _Meter(Signal.TRAFFIC, BYTES_PER_BYTE)
             ledger.clear_all(self.raises)
         for meter, read_round in zip(self._meters, (_read_requests, _read_bytes), strict=True):
-            if (now := read_round(cluster, meter.judged_at)) is not None:
-                meter.judge_round(now, ledger)
-            elif cluster.t - meter.judged_at > 2 * FRESH_SCRAPE_S:
-                ledger.clear(Symptom.FOREIGN_LOAD, None, meter.judged_at, meter.signal)
+            if (now := read_round(cluster, meter.evaluated_at)) is not None:
+                meter.evaluate_round(now, ledger)
+            elif cluster.t - meter.evaluated_at > 2 * FRESH_SCRAPE_S:
+                ledger.clear(Symptom.FOREIGN_LOAD, None, meter.evaluated_at, meter.signal)
         self._meters[0].report_spread(
             ledger
         )  # bytes do not tell it: every store that keeps a copy gets those of a write

@@ -41,11 +41,11 @@ class MetricsDetector(Detector):
         self._host_slow_since: float | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every store with a new scrape."""
+        """Evaluate every store with a new scrape."""
         scraped = self._samples.take_scrapes(cluster)
         for name, m in scraped:
             for symptom in _MEASURE_BY_WAIT:
-                self._judge_wait(symptom, name, m, ledger)
+                self._evaluate_wait(symptom, name, m, ledger)
             if (cores := m.values.get("cores")) is not None:
                 self._cores[name].add_value(find_middle(m), cores)
                 ledger.report_series(Symptom.FEWER_CORES, name, self._cores[name])
@@ -54,9 +54,9 @@ class MetricsDetector(Detector):
             else:
                 ledger.clear(Symptom.DISK_FULL, name, find_middle(m))
         if scraped:
-            self._judge_host(cluster, ledger)
+            self._evaluate_host(cluster, ledger)
 
-    def _judge_wait(self, symptom: Symptom, name: str, m: StoreMetrics, ledger: Ledger) -> None:
+    def _evaluate_wait(self, symptom: Symptom, name: str, m: StoreMetrics, ledger: Ledger) -> None:
         measure = _MEASURE_BY_WAIT[symptom]
         series = self._waits[symptom, name]
         t = find_middle(m)
@@ -78,7 +78,7 @@ class MetricsDetector(Detector):
     def _list_slowdowns(self, symptom: Symptom, t: float) -> list[float]:
         return [factor for at, factor in self._slowdowns[symptom].values() if t - at < FRESH_SCRAPE_S]
 
-    def _judge_host(self, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_host(self, cluster: Cluster, ledger: Ledger) -> None:
         by_wait = (self._list_slowdowns(symptom, cluster.t) for symptom in _MEASURE_BY_WAIT)
         slowest = max((min(factors) for factors in by_wait if len(factors) == len(cluster.stores) > 1), default=1.0)
         if slowest <= 1:

@@ -15,7 +15,7 @@ from .clients import LATENCY_TUNING
 
 
 class OwnReadsDetector(Detector):
-    """Judges each round of the reading client."""
+    """Evaluates each round of the reading client."""
 
     raises = (Symptom.UNSERVED, Symptom.READS_SLOW)
 
@@ -25,7 +25,7 @@ class OwnReadsDetector(Detector):
         self._stalled_store: str | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the latest round, if it is new. Without rounds nothing is known, so the findings end."""
+        """Evaluate the latest round, if it is new. Without rounds nothing is known, so the findings end."""
         latest = cluster.reads.find_present_round(cluster.t)
         if latest is None:
             if not ledger.noise.is_void(Signal.READS):
@@ -33,10 +33,10 @@ class OwnReadsDetector(Detector):
                 ledger.clear_all(self.raises)
         elif self._samples.take("round", latest.t):
             names = _map_store_names(cluster)
-            self._judge_stall(latest, names, ledger)
-            self._judge_waits(latest, names, ledger)
+            self._evaluate_stall(latest, names, ledger)
+            self._evaluate_waits(latest, names, ledger)
 
-    def _judge_stall(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
+    def _evaluate_stall(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
         """Report a stall for the store that led most of its regions. The finding stays there while they come back."""
         if not latest.is_stall:
             ledger.clear(Symptom.UNSERVED, self._stalled_store, latest.t - latest.seconds / 2)
@@ -55,8 +55,8 @@ class OwnReadsDetector(Detector):
             most_stalled = max(most_stalled, earlier.value)
         ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest.regions))
 
-    def _judge_waits(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
-        """Judge the fastest read of each store: one that waited for an election says nothing about the new leader.
+    def _evaluate_waits(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
+        """Evaluate the fastest read of each store: one that waited for an election says nothing about the new leader.
 
         A single read a second follows every hiccup of the host, so slow reads support an incident, but open none.
         """

@@ -46,16 +46,16 @@ class PathDetector(Detector):
         self._paths: dict[str, _Path] = defaultdict(_Path)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the new answers on every path."""
+        """Evaluate the new answers on every path."""
         for name in (*cluster.stores, *cluster.members):
             probe = cluster.get_probe(name, "direct")
             if probe.path_ms is not None and self._samples.take(name, probe.at):
-                _judge_losses(name, self._paths[name], probe, ledger)
+                _evaluate_losses(name, self._paths[name], probe, ledger)
                 if probe.reach.answered:
-                    _judge_length(name, self._paths[name], probe.at, probe.path_ms, ledger)
+                    _evaluate_length(name, self._paths[name], probe.at, probe.path_ms, ledger)
 
 
-def _judge_losses(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
+def _evaluate_losses(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
     path.resends += [probe.at] * min(MIN_RESENT, probe.resent - path.resent)
     path.resent = probe.resent
     while path.resends and path.resends[0] < probe.at - RESEND_WINDOW_S:
@@ -66,7 +66,7 @@ def _judge_losses(name: str, path: _Path, probe: Probe, ledger: Ledger) -> None:
         ledger.report(Symptom.RESENDS, name, path.resends[0])
 
 
-def _judge_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger) -> None:
+def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger) -> None:
     is_far = path.length.add_value(t, ms)
     if not is_far and ledger.find(Symptom.QUEUED, name) and ledger.find(Symptom.CAPPED, name):
         return  # the queue of a cap is empty now and then
@@ -115,28 +115,28 @@ class EgressDetector(Detector):
         self._ceilings: dict[tuple[str, bool], Baseline] = defaultdict(lambda: Baseline(CEILING_TUNING))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the samples that are new."""
+        """Evaluate the samples that are new."""
         for name, c in cluster.instances.items():
             stats = c.stats
             if c.role in SERVER_ROLES and stats and stats.tx_rate and self._samples.take(name, stats.at):
                 key = name, cluster.leader == name
                 self._rates[key].append((stats.at, stats.tx_rate))
-                _judge_rates(name, list(self._rates[key]), self._ceilings[key], ledger)
+                _evaluate_rates(name, list(self._rates[key]), self._ceilings[key], ledger)
 
 
-def _judge_rates(name: str, samples: list[tuple[float, float]], ceiling: Baseline, ledger: Ledger) -> None:
+def _evaluate_rates(name: str, samples: list[tuple[float, float]], ceiling: Baseline, ledger: Ledger) -> None:
     # A process that is frozen or cut off sends next to nothing, so two samples in a silence are enough.
     silence = ledger.find(Symptom.SILENT, name)
     cap = ledger.find(Symptom.CAPPED, name)
     t = samples[-1][0]
     in_silence = silence is not None and len(samples) > 1 and samples[-2][0] - silence.onset > MOMENT_S
-    judged = samples[-2:] if in_silence else samples
-    low = min(rate for _, rate in judged)
-    high = max(rate for _, rate in judged)
+    evaluated = samples[-2:] if in_silence else samples
+    low = min(rate for _, rate in evaluated)
+    high = max(rate for _, rate in evaluated)
     if not ceiling.add_value(t, high):
         ledger.clear(Symptom.CAPPED, name, t)
     elif cap is not None and (1 - EXTREME_SPREAD) * high / 1000 > (cap.value or 0.0):
         ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # even by chance, or lifted
     elif low >= max(MIN_RATE, (1 - (EXTREME_SPREAD if ceiling.is_extreme else FLAT_SPREAD)) * high):
         evenness = CONSTANT if low >= (1 - FLAT_SPREAD) * high else NEARLY_CONSTANT
-        ledger.report(Symptom.CAPPED, name, judged[0][0], value=high / 1000, other=evenness)
+        ledger.report(Symptom.CAPPED, name, evaluated[0][0], value=high / 1000, other=evenness)

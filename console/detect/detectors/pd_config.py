@@ -35,7 +35,7 @@ class PdConfigDetector(Detector):
         self._was_placeable = False  # a lab that never had enough stores has no fault
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge each part of the configuration that PD has told."""
+        """Evaluate each part of the configuration that PD has told."""
         # Temporary limits apply for a while, whatever the schedule says.
         schedule = {**_read_part(cluster.config, "schedule"), **_read_part(cluster.config, "temporary")}
         is_halted = str(schedule.get("halt-scheduling")).lower() == "true"
@@ -60,10 +60,12 @@ class PdConfigDetector(Detector):
             else:
                 ledger.clear(Symptom.EVICTED, name, cluster.t)
             if store.pd is not None and (rates := _read_part(limits, str(store.pd.id))):
-                self._judge_store_limit(name, store.pd.id, rates, cluster.t, ledger)
-        self._judge_placement(cluster, ledger)
+                self._evaluate_store_limit(name, store.pd.id, rates, cluster.t, ledger)
+        self._evaluate_placement(cluster, ledger)
 
-    def _judge_store_limit(self, name: str, store_id: int, rates: Mapping[str, Any], t: float, ledger: Ledger) -> None:
+    def _evaluate_store_limit(
+        self, name: str, store_id: int, rates: Mapping[str, Any], t: float, ledger: Ledger
+    ) -> None:
         for kind, value in rates.items():
             if (rate := read_finite(value)) is None:
                 continue
@@ -90,7 +92,7 @@ class PdConfigDetector(Detector):
                 self._fewest_leaders.pop(pd.id, None)
         return self._fewest_leaders
 
-    def _judge_placement(self, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_placement(self, cluster: Cluster, ledger: Ledger) -> None:
         """Compare the rules themselves with the stores: PD counts a region that lacks a peer only with its next report
         that changes something (v8.5.5). Down stores count, as a fault has taken their replicas, and not a rule."""
         replicas = _read_part(cluster.config, "rules").get("replicas")

@@ -26,7 +26,7 @@ class PdMemberDetector(Detector):
     raises = (Symptom.REFUSED, Symptom.SILENT, Symptom.CLOSING, Symptom.UNHEALTHY)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge each member."""
+        """Evaluate each member."""
         for name, member in cluster.members.items():
             asked = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
             if refused := [_find_down_since(p) for p in asked if p.reach is Reach.REFUSED]:
@@ -37,12 +37,12 @@ class PdMemberDetector(Detector):
                 ledger.report(Symptom.CLOSING, name, cluster.t)
             else:
                 ledger.clear(Symptom.CLOSING, name, cluster.t)
-            _judge_silence(member, cluster, ledger)
-            _judge_health(name, cluster, ledger)
+            _evaluate_silence(member, cluster, ledger)
+            _evaluate_health(name, cluster, ledger)
 
 
-def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
-    """Judge the silence of a member while another one answers the same request: the leader is not the cause."""
+def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
+    """Evaluate the silence of a member while another one answers the same request: the leader is not the cause."""
     probe = cluster.get_probe(m.name, "stores")
     since = _find_down_since(probe)
     ping = cluster.get_port_probe(m.name)
@@ -59,7 +59,7 @@ def _judge_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
         ledger.report(Symptom.SILENT, m.name, since, signal=Signal.MEMBERS)
 
 
-def _judge_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
     doubting = [m for m in cluster.members.values() if m.name != name and m.health.get(name) is False]
     if not doubting:
         ledger.clear(Symptom.UNHEALTHY, name, cluster.t)
@@ -92,8 +92,8 @@ class PdLeaderDetector(Detector):
         self._way_back: tuple[str, str] | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge whether the leader answers, and its changes."""
-        _judge_leader_loss(cluster, ledger)
+        """Evaluate whether the leader answers, and its changes."""
+        _evaluate_leader_loss(cluster, ledger)
         failed = (f for f in ledger.active.values() if f.alone and f.component in cluster.members)
         self._failed_at.update((f.component, cluster.t) for f in failed)
         if cluster.leader and self._leader is None:
@@ -103,12 +103,12 @@ class PdLeaderDetector(Detector):
             and self._leader not in (None, cluster.leader)
             and cluster.t - cluster.leader_since >= SETTLED_S
         ):
-            self._judge_change(self._leader or "", cluster.leader, cluster.leader_since, ledger)
+            self._evaluate_change(self._leader or "", cluster.leader, cluster.leader_since, ledger)
         if self._transfers and cluster.t - self._transfers[-1][0] >= CALM_S:
             ledger.clear(Symptom.LEADER_UNSTABLE, WHOLE_PD, self._transfers[-1][0])
             self._transfers.clear()
 
-    def _judge_change(self, old: str, new: str, t: float, ledger: Ledger) -> None:
+    def _evaluate_change(self, old: str, new: str, t: float, ledger: Ledger) -> None:
         self._leader = new
         way_back = self._way_back
         self._way_back = None
@@ -134,7 +134,7 @@ class PdLeaderDetector(Detector):
             ledger.clear(Symptom.LEADER_MOVED, old, t)
 
 
-def _judge_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
     asked = []
     for member in cluster.members:
         probes = cluster.get_probes(member)

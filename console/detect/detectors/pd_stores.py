@@ -30,21 +30,23 @@ class PdStoreDetector(Detector):
         self._leaving: dict[str, tuple[float, Mapping[str, int]]] = {}  # when one last left, and all counts before that
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge heartbeat ages, states, space and leader counts."""
+        """Evaluate heartbeat ages, states, space and leader counts."""
         if ledger.noise.is_void(Signal.PD):
             return
         described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
         ledger.clear_all(self.raises, but=described)
         late = {n for n, pd in described.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S}
         for name, pd in described.items():
-            _judge_heartbeats(name, pd, name in late, len(late) == len(described) > 1, ledger)
+            _evaluate_heartbeats(name, pd, name in late, len(late) == len(described) > 1, ledger)
             if pd.available is not None and pd.available.lower() in ("0", "0b", "0ib"):
                 ledger.report(Symptom.NO_SPACE, name, pd.at)
             elif pd.available:
                 ledger.clear(Symptom.NO_SPACE, name, pd.at)
-        self._judge_leaders({n: pd.leaders for n, pd in described.items() if pd.leaders is not None}, cluster.t, ledger)
+        self._evaluate_leaders(
+            {n: pd.leaders for n, pd in described.items() if pd.leaders is not None}, cluster.t, ledger
+        )
 
-    def _judge_leaders(self, leaders: Mapping[str, int], t: float, ledger: Ledger) -> None:
+    def _evaluate_leaders(self, leaders: Mapping[str, int], t: float, ledger: Ledger) -> None:
         if sum(leaders.values()) < MIN_KNOWN_SHARE * sum(self._leaders.get(name, 0) for name in leaders):
             return  # no other store has taken them: a new PD leader is still learning who leads which region
         for name, count in leaders.items():
@@ -63,7 +65,7 @@ class PdStoreDetector(Detector):
         self._leaders = leaders
 
 
-def _judge_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool, ledger: Ledger) -> None:
+def _evaluate_heartbeats(name: str, pd: PdStore, is_late: bool, are_all_late: bool, ledger: Ledger) -> None:
     # The store may have failed, or come back, at any time between two heartbeats.
     onset = pd.state_since if pd.beat_at is None else pd.beat_at + HEARTBEAT_PERIOD_S / 2
     if not is_late:

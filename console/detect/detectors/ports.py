@@ -28,7 +28,7 @@ class PortDetector(Detector):
     raises = (*_PUBLISHED_SYMPTOMS, *_SYMPTOM_BY_DIRECT_REACH.values())
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every probed process by its own consecutive misses."""
+        """Evaluate every probed process by its own consecutive misses."""
         for name, probe in list_published_probes(cluster):
             direct = cluster.get_probe(name, "direct")
             symptom = _find_symptom(name, probe, cluster)
@@ -95,13 +95,13 @@ class PatchyDetector(Detector):
         self._missed_at: dict[str, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the new outcomes of every process."""
+        """Evaluate the new outcomes of every process."""
         for name, published in list_published_probes(cluster):
             for is_direct, probe in ((False, published), (True, cluster.get_probe(name, "direct"))):
                 if probe.at and self._samples.take((name, is_direct), probe.at):
-                    self._judge_outcome(name, self._outcomes[name, is_direct], probe, ledger)
+                    self._evaluate_outcome(name, self._outcomes[name, is_direct], probe, ledger)
 
-    def _judge_outcome(self, name: str, outcomes: deque[tuple[float, bool]], probe: Probe, ledger: Ledger) -> None:
+    def _evaluate_outcome(self, name: str, outcomes: deque[tuple[float, bool]], probe: Probe, ledger: Ledger) -> None:
         if not probe.reach.answered:
             if probe.reach is Reach.REFUSED or ledger.noise.is_void(Signal.TIMEOUT, name):
                 return

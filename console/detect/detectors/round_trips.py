@@ -73,7 +73,7 @@ class RoundTripDetector(Detector):
         self._targets: dict[str, _Target] = defaultdict(_Target)
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every process with a new answer, and their host."""
+        """Evaluate every process with a new answer, and their host."""
         answered = []
         for name, probe in list_published_probes(cluster):
             if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
@@ -89,10 +89,10 @@ class RoundTripDetector(Detector):
         for name in answered:
             target = self._targets[name]
             if target.late or ledger.active:
-                _judge_delay(name, target, median(shares), cluster, ledger)
+                _evaluate_delay(name, target, median(shares), cluster, ledger)
                 is_worst = target.late_share == shares[0]
                 other_shares = shares[1:] if is_worst else shares
-                _judge_lateness(name, target, max(other_shares, default=0.0), fresh, ledger)
+                _evaluate_lateness(name, target, max(other_shares, default=0.0), fresh, ledger)
         if len(shares) > MIN_PROBED and median(shares) >= MIN_LATE_SHARE:
             ledger.report(Symptom.ALL_LATE, None, cluster.t)
         else:
@@ -106,7 +106,7 @@ def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     return TIMEOUT_MS if is_single and not ledger.noise.is_void(Signal.TIMEOUT, name) else None
 
 
-def _judge_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
+def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cluster, ledger: Ledger) -> None:
     """Report that every answer is late by the same time. Where the kernel measures the path, that is only a hint."""
     series = target.series
     if not series.is_unusual or not series.deviates(series.values[-1]):
@@ -119,7 +119,9 @@ def _judge_delay(name: str, target: _Target, common_share: float, cluster: Clust
         target.late.clear()
 
 
-def _judge_lateness(name: str, target: _Target, highest_share: float, fresh: Iterable[_Target], ledger: Ledger) -> None:
+def _evaluate_lateness(
+    name: str, target: _Target, highest_share: float, fresh: Iterable[_Target], ledger: Ledger
+) -> None:
     """Report that many answers are late.
 
     Args:

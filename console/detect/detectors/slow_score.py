@@ -39,7 +39,7 @@ class SlowScoreDetector(Detector):
         self._slow_links: dict[str, set[Link]] = {}  # by the store that scores them
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge the scores that rose a moment ago. If all disks' do, their host is slow, and no disk is the cause."""
+        """Evaluate the scores that have just risen. If those of all disks rise, their host is slow and no disk is."""
         if ledger.noise.is_void(Signal.PD):
             return
         described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
@@ -49,7 +49,7 @@ class SlowScoreDetector(Detector):
         rising = {n for n, pd in described.items() if self._has_risen((n, None), pd.slow_score or 0, pd.at)}
         for name, pd in described.items():
             is_rising = name in rising and not len(rising) == len(described) > 1
-            self._judge_disk(cluster, cluster.stores[name], pd, is_rising, ledger)
+            self._evaluate_disk(cluster, cluster.stores[name], pd, is_rising, ledger)
         names = {pd.id: name for name, pd in described.items()}
         for name, pd in fresh:
             is_first = name not in self._slow_links
@@ -70,7 +70,7 @@ class SlowScoreDetector(Detector):
         self._scores[key] = score, at if score > before else rose_at
         return at - self._scores[key][1] <= RECENT_RISE_S
 
-    def _judge_disk(self, cluster: Cluster, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
+    def _evaluate_disk(self, cluster: Cluster, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
         name = store.name
         score = pd.slow_score or 0
         is_scraped = _is_scraped(store, pd.at, "append_n")

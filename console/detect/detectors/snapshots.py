@@ -30,7 +30,7 @@ class SnapshotDetector(Detector):
         self._applied: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every store with a new scrape."""
+        """Evaluate every store with a new scrape."""
         self._away_at.update((name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS)
         for name, metrics in self._samples.take_scrapes(cluster):
             gain = _count_gain(self._last.get(name), metrics)

@@ -38,7 +38,7 @@ class StoreLinksDetector(Detector):
         self._reports: dict[str, tuple[float, dict[str, Symptom]]] = {}  # by store: when, and its bad links by peer
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Judge every store with a new scrape."""
+        """Evaluate every store with a new scrape."""
         scraped = self._samples.take_scrapes(cluster)
         names = {str(s.pd.id): n for n, s in cluster.stores.items() if s.pd is not None} if scraped else {}
         for name, m in scraped:
@@ -48,14 +48,16 @@ class StoreLinksDetector(Detector):
             else:
                 ledger.clear(Symptom.PD_LOST, name, find_middle(m))
         for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW) if scraped else ():
-            self._judge_links(symptom, find_middle(scraped[-1][1]), cluster, ledger)
+            self._evaluate_links(symptom, find_middle(scraped[-1][1]), cluster, ledger)
 
     def _find_bad_links(self, name: str, m: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
         peers = (key.removeprefix("net_n/") for key in m.rates if key.startswith("net_n/"))
-        judged = ((names[peer], self._judge_link(name, peer, m)) for peer in peers if names.get(peer, name) != name)
-        return {peer: symptom for peer, symptom in judged if symptom is not None}
+        evaluated = (
+            (names[peer], self._evaluate_link(name, peer, m)) for peer in peers if names.get(peer, name) != name
+        )
+        return {peer: symptom for peer, symptom in evaluated if symptom is not None}
 
-    def _judge_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
+    def _evaluate_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
         """Return what is wrong with one link, by the tests a second and their mean duration."""
         rate = m.rates[f"net_n/{peer}"]
         ms = calculate_mean_ms(m, f"net_s/{peer}", f"net_n/{peer}")
@@ -73,7 +75,7 @@ class StoreLinksDetector(Detector):
             return Symptom.PEERS_LOST
         return Symptom.PEERS_SLOW if is_slow else None
 
-    def _judge_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
+    def _evaluate_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
         """Report the store that all bad links have in common, if two stores say so."""
         fresh = {name: links for name, (at, links) in self._reports.items() if cluster.t - at < FRESH_SCRAPE_S}
         bad = {name: [peer for peer, s in links.items() if s is symptom] for name, links in fresh.items()}

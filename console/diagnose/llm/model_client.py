@@ -63,7 +63,7 @@ class ModelSettings:
     whole_s: float = MAX_ANSWER_S
     gap_s: float = MAX_EVENT_GAP_S
     headers: Mapping[str, str] | None = None
-    looks: int = 0  # maximum number of tool calls; 0: the model judges only the given evidence
+    looks: int = 0  # maximum number of tool calls; 0: the model evaluates only the given evidence
     is_local: bool = False  # the server speaks Chat Completions, and never gets Anthropic's key
     has_key: bool = False  # the environment holds a credential for Anthropic
 

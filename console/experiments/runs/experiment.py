@@ -19,7 +19,7 @@ import msgspec
 from console import __version__
 from console.detect.crashes import OrderedEnd
 from console.experiments import chaoslib_runner, library
-from console.experiments.analysis import RunSetting, judge_run
+from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_secrets import remove_inline_secrets
 from console.experiments.criteria import list_oracles
@@ -112,9 +112,9 @@ class SessionContext:
         return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        for judged in self._session.components.pipeline.judged:
-            if judged.incident.id == incident:
-                return judged.diagnosis.fault, judged.diagnosis.component, judged.diagnosis.confidence
+        for diagnosed in self._session.components.pipeline.diagnosed:
+            if diagnosed.incident.id == incident:
+                return diagnosed.diagnosis.fault, diagnosed.diagnosis.component, diagnosed.diagnosis.confidence
         return None
 
     def level(self) -> str:
@@ -326,7 +326,7 @@ async def _run_and_store(
         how=_describe_conditions(session),
         record=str(record.path) if record else "",
     )
-    run = replace(judge_run(state, setting), versions=versions, repeats=repeats)
+    run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
     data = build_journal(run)
     await asyncio.to_thread(write_run_files, folder, run, data, record.path if record else None, (first, context.now()))
     if run.status is Status.REJECTED:

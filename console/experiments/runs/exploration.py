@@ -101,7 +101,7 @@ class ExplorationResult:
 
 def name_failure(run: Run) -> str:
     """Return the way in which a rejected run failed, without the details that differ from run to run."""
-    if run.check is not None and run.check.judgement.verdict is Verdict.VIOLATED:
+    if run.check is not None and run.check.analysis.verdict is Verdict.VIOLATED:
         return "violation"
     if run.crashes:
         return f"crash {run.crashes[0].words.place}"

@@ -19,7 +19,7 @@ from console.storage import Database, StorageError, audit
 
 from ..analysis import measure_run
 from ..budget import calculate_min_seconds
-from ..gates import judge_mandatory_gates
+from ..gates import evaluate_mandatory_gates
 from ..run_state import RunState
 
 ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
@@ -27,7 +27,7 @@ ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages fo
 
 @dataclass(frozen=True, slots=True)
 class LiveStatus:
-    """One moment of a run. A gate that can only be judged at the end is None."""
+    """One moment of a run. A gate that can only be evaluated at the end is None."""
 
     phase: str
     gauges: tuple[Gauge, ...]
@@ -38,7 +38,7 @@ class LiveStatus:
 def read_live_status(state: RunState) -> LiveStatus:
     """Return the present status of a run."""
     verdicts = measure_run(state)[2]
-    return LiveStatus(state.phase, _build_gauges(state), verdicts, judge_mandatory_gates(state, verdicts))
+    return LiveStatus(state.phase, _build_gauges(state), verdicts, evaluate_mandatory_gates(state, verdicts))
 
 
 def find_phase_end(state: RunState) -> float | None:

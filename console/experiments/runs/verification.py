@@ -16,7 +16,7 @@ from console.faults.lab import Lab
 from console.faults.platform import get_platform
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import ComponentHealth, Condition, judge_components
+from console.model.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
@@ -106,7 +106,7 @@ def _check_consistency(run: StoredRun) -> CheckResult:
 
 def check_cluster(cluster: Cluster) -> list[CheckResult]:
     """Check every server, and the regions."""
-    lines = [_check_component(h) for role in SERVER_ROLES for h in judge_components(cluster, role)]
+    lines = [_check_component(h) for role in SERVER_ROLES for h in evaluate_components(cluster, role)]
     if cluster.regions.total is None:
         return [*lines, CheckResult("regions", None, "PD has not reported them")]
     sick = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}

@@ -9,7 +9,7 @@ from statistics import linear_regression
 
 from console.model.cluster_level import count_well
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import Condition, judge_components, list_components
+from console.model.component_health import Condition, evaluate_components, list_components
 from console.model.diagnosis import Proposal
 from console.model.measures import measure_baseline_ops
 from console.model.quantity import format_size, parse_size
@@ -140,7 +140,7 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
         held = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
         lines.append(f"- {alive} of {pluralize(number, word)} well: {held}")
         if named := [name for name in request.question.components if name in names]:
-            answers.append(_judge_loss(request, named, spare_count))
+            answers.append(_evaluate_loss(request, named, spare_count))
     sizes = [
         (parse_size(s.pd.capacity), parse_size(s.pd.available)) for s in cluster.stores.values() if s.pd is not None
     ]
@@ -154,9 +154,9 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
 
 
-def _judge_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) -> str:
+def _evaluate_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) -> str:
     """Return whether the named components, all of one role, may be taken down together."""
-    healths = (h for role in (Role.STORE, Role.PD) for h in judge_components(request.view.cluster, role))
+    healths = (h for role in (Role.STORE, Role.PD) for h in evaluate_components(request.view.cluster, role))
     lost = [h.name for h in healths if h.name in named and h.condition is Condition.LOST]
     if lost and not request.sources.in_drill:
         return f"Lost already: {join_words(lost)}."

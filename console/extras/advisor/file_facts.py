@@ -96,7 +96,7 @@ def plan_change(request: AdviceRequest) -> list[Fact]:
 
 
 def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
-    """Return the kind of the file, judged by its content, its weaknesses, and what was checked.
+    """Return the kind of the file, evaluated by its content, its weaknesses, and what was checked.
 
     For any other content the kind is empty, and the last item names the content. Raises UnreadableFileError.
     """

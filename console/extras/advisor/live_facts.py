@@ -9,9 +9,9 @@ from console.model.cluster_level import Level, count_well, list_reasons
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     Condition,
+    evaluate_components,
+    evaluate_member,
     is_load_running,
-    judge_components,
-    judge_member,
     list_components,
 )
 from console.model.diagnosis import Proposal, format_confidence
@@ -197,7 +197,7 @@ def _describe_component(name: str, view: View) -> Fact:
     if instance is not None and instance.exit_code is not None and instance.state == "exited":
         lines.append(f"exit code {instance.exit_code}")
     if name in cluster.members:
-        health = judge_member(cluster, name)
+        health = evaluate_member(cluster, name)
         lines += [health.why, "it leads PD" if cluster.leader == name else "it follows"]
     elif name in cluster.stores:
         lines += _describe_store(cluster.stores[name], cluster.get_port_probe(name))
@@ -246,7 +246,7 @@ def describe_members(request: AdviceRequest) -> list[Fact]:
 def describe_stores(request: AdviceRequest) -> list[Fact]:
     """Return one line for each store, and name the one with the most leaders."""
     cluster = request.view.cluster
-    healths = judge_components(cluster, Role.STORE)
+    healths = evaluate_components(cluster, Role.STORE)
     lost = [h.name for h in healths if h.condition is Condition.LOST]
     leaders_by_store = {
         n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
@@ -301,7 +301,7 @@ def describe_regions(request: AdviceRequest) -> list[Fact]:
 def _describe_lost_replicas(request: AdviceRequest) -> str:
     """Return how many regions have a replica on each lost store; empty if none has, and in a drill."""
     cluster = request.view.cluster
-    lost = [h.name for h in judge_components(cluster, Role.STORE) if h.condition is Condition.LOST]
+    lost = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
     held = {n: pd.regions for n in lost if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions}
     parts = (f"{count:,} lack their replica on {name}, which is lost" for name, count in held.items())
     return "" if request.sources.in_drill else "; ".join(parts)

@@ -66,13 +66,15 @@ class _Stage:
 
     def is_diagnosed(self, fault: str) -> bool:
         """Return whether an incident has this diagnosis."""
-        return any(j.diagnosis.fault == fault for j in self.session.judged)
+        return any(j.diagnosis.fault == fault for j in self.session.diagnosed)
 
     @property
     def alarms(self) -> list[str]:
         """The incidents that would alert somebody."""
         grave = SEVERITIES.index("warning")
-        sure = [j for j in self.session.judged if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave]
+        sure = [
+            j for j in self.session.diagnosed if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave
+        ]
         return [f"{j.diagnosis.fault} of {j.diagnosis.component}" for j in sure]
 
 
@@ -222,7 +224,7 @@ def run_trials(
 
 def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> TrialVerdict:
     if flown is not None:
-        result, evidence = _judge_flight(flown)
+        result, evidence = _evaluate_flight(flown)
     elif scenario.id in CHECKED_APART:
         check = run_check(scenario.id, seed)
         result = _OUTCOME_BY_DEFENCE[check.defended]
@@ -233,7 +235,7 @@ def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> 
     return TrialVerdict(scenario.id, is_critical(scenario), result, evidence)
 
 
-def _judge_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
+def _evaluate_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
     wrong = []
     if flown.wanted and flown.detected is None:
         wrong.append("nothing was detected")

@@ -1,4 +1,4 @@
-"""Judges the answer and the deed of a drill: up to 100 points for both and for the time, minus the hints."""
+"""Evaluates the answer and the deed of a drill: up to 100 points for both and for the time, minus the hints."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ MIN_REFUTING_CHECKS = 4  # consecutive checks that refute the hypothesis
 
 
 class DrillAnswerError(ValueError):
-    """An answer cannot be judged; the message is one line with the reason."""
+    """An answer cannot be evaluated; the message is one line with the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ def _parse_onset(text: str, now: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Truth:
-    """What really happened in a drill, against which an answer is judged."""
+    """What really happened in a drill, against which an answer is evaluated."""
 
     components: frozenset[str] = frozenset()  # those that an answer may name, empty if there is none
     began: float | None = None  # second of the session clock
@@ -112,8 +112,8 @@ class Score:
         return self.points >= PASSING_POINTS
 
 
-def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResult | None = None) -> Score:
-    """Judge a drill.
+def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResult | None = None) -> Score:
+    """Evaluate a drill.
 
     Args:
         deed: The result of the deed or of the text's reading, if the drill has one.
@@ -124,7 +124,7 @@ def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResul
         points_by_part = ANSWER_POINTS
     else:
         points_by_part = ANSWER_AND_DEED_POINTS
-    found = {} if not drill.faults else _judge_answer(drill, answer, truth)
+    found = {} if not drill.faults else _evaluate_answer(drill, answer, truth)
     if deed is not None:
         found["deed"] = (deed.share, deed.message)
     decisive_parts = {part for part in ("kind", "place", "deed") if part in found}
@@ -144,21 +144,21 @@ def judge_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResul
     return Score(max(0, points - HINT_PRICE * answer.hints), (*lines, *hints))
 
 
-def _judge_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, tuple[float, str]]:
+def _evaluate_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, tuple[float, str]]:
     kind = any(answer.fault == f or (f != NO_FAULT and is_correct_diagnosis(answer.fault, f)) for f in drill.faults)
     place = answer.component in truth.components if truth.components else not answer.component
     found = {
         "kind": (float(kind), "right" if kind else f"it was {' or '.join(drill.faults)}"),
         "place": (float(place), "right" if place else f"it was {_join_components(truth.components)}"),
-        "since": _judge_onset(answer, truth),
+        "since": _evaluate_onset(answer, truth),
     }
     for part, text, words in (("evidence", answer.evidence, drill.evidence), ("action", answer.action, drill.action)):
         if words:
-            found[part] = _judge_words(text, words)
+            found[part] = _evaluate_words(text, words)
     return found
 
 
-def _judge_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
+def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
     if answer.since is None or truth.began is None:
         return 0.0, "not answered"
     difference_s = abs(answer.since - truth.began)
@@ -167,8 +167,8 @@ def _judge_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
     ), "right" if difference_s <= ONSET_TOLERANCE_S else f"{difference_s:.0f} s off"
 
 
-def _judge_words(text: str, words: Sequence[str]) -> tuple[float, str]:
-    """Judge a text by whether it contains one of the decisive words."""
+def _evaluate_words(text: str, words: Sequence[str]) -> tuple[float, str]:
+    """Evaluate a text by whether it contains one of the decisive words."""
     if not text:
         return 0.0, "not answered"
     has_word = any(w in text.lower() for w in words)
@@ -214,20 +214,20 @@ class DeedWatch:
         if is_console_delayed(view.cluster):
             self.due += step  # the learner does not lose time to a busy machine
         late = view.now - self.due > self._deed.within
-        judges = {
-            "repair": self._judge_repair,
-            "abort": self._judge_abort,
-            "inject": self._judge_injection,
-            "refute": self._judge_refutation,
+        evaluates = {
+            "repair": self._evaluate_repair,
+            "abort": self._evaluate_abort,
+            "inject": self._evaluate_injection,
+            "refute": self._evaluate_refutation,
         }
-        self.result = judges[self._deed.does](view)
+        self.result = evaluates[self._deed.does](view)
         if self.result is None and late:
             self.result = DeedResult(0.0, f"not done within {self._deed.within:.0f} s")
 
     def _format_duration(self, view: View) -> str:
         return f"after {view.now - (self.due or view.now):.0f} s"
 
-    def _judge_repair(self, view: View) -> DeedResult | None:
+    def _evaluate_repair(self, view: View) -> DeedResult | None:
         if list_failing(view.cluster) or is_load_stalled(view.cluster) or view.now - (self.due or 0.0) < MIN_HEALTHY_S:
             self._well_since = None
             return None
@@ -239,7 +239,7 @@ class DeedWatch:
             return DeedResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
         return DeedResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
 
-    def _judge_abort(self, view: View) -> DeedResult | None:
+    def _evaluate_abort(self, view: View) -> DeedResult | None:
         if not self._running:
             return (
                 DeedResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
@@ -251,8 +251,8 @@ class DeedWatch:
     def _list_new_injections(self, view: View) -> list[Injection]:
         return [i for i in view.injections if i.id not in self._earlier_ids]
 
-    def _judge_injection(self, view: View) -> DeedResult | None:
-        """Judge the injections only after their revert, because a fault that stays is not a small one."""
+    def _evaluate_injection(self, view: View) -> DeedResult | None:
+        """Evaluate the injections only after their revert, because a fault that stays is not a small one."""
         injections = self._list_new_injections(view)
         if not injections or any(i.state.live for i in injections):
             return None
@@ -270,7 +270,7 @@ class DeedWatch:
         share = max(0.0, 1.0 - 0.5 * len(mistakes))
         return DeedResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
 
-    def _judge_refutation(self, view: View) -> DeedResult | None:
+    def _evaluate_refutation(self, view: View) -> DeedResult | None:
         live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
         if self._refuted and not view.active:
             return DeedResult(1.0, f"refuted and reverted {self._format_duration(view)}")

@@ -1,4 +1,4 @@
-"""Runs a drill over a session: it shows the goal, hides the console's diagnosis, and judges the answer."""
+"""Runs a drill over a session: it shows the goal, hides the console's diagnosis, and evaluates the answer."""
 
 from __future__ import annotations
 
@@ -16,7 +16,16 @@ from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet
 from . import drill_score
 from .curtain import HiddenEvents, RepairError, parse_repair, repair_component
 from .drill import LEVEL_NAMES
-from .drill_score import HINT_PRICE, DeedWatch, DrillAnswer, DrillAnswerError, Score, Truth, judge_drill, parse_answer
+from .drill_score import (
+    HINT_PRICE,
+    DeedWatch,
+    DrillAnswer,
+    DrillAnswerError,
+    Score,
+    Truth,
+    evaluate_drill,
+    parse_answer,
+)
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -72,8 +81,8 @@ def build_text(seed: int) -> FlawedText:
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
-def judge_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
-    """Judge the named sections. Raises DrillAnswerError if a word is not a section."""
+def evaluate_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
+    """Evaluate the named sections. Raises DrillAnswerError if a word is not a section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
@@ -187,7 +196,7 @@ class Lesson:
         deed = self._reading_result if self._deed_watch is None else self._deed_watch.result
         if deed is None and (self._drill.deed is not None or self._drill.reads):
             deed = drill_score.DeedResult(0.0, "not done")
-        self.score = judge_drill(self._drill, answer, Truth(self._events.correct_components, self.began), deed)
+        self.score = evaluate_drill(self._drill, answer, Truth(self._events.correct_components, self.began), deed)
         self._report_score(self.score, answer)
 
     def build_sheet(self) -> DrillSheet:
@@ -273,7 +282,7 @@ class Lesson:
             return "the drill is already answered"
         if self._reading is not None:
             try:
-                result = judge_sections(self._reading, text)
+                result = evaluate_sections(self._reading, text)
             except DrillAnswerError as problem:
                 return str(problem)
             self._reading_result = result
@@ -291,7 +300,7 @@ class Lesson:
             self._finish_drill()
             return "" if self.score is None else f"{self.score.points} points: {'; '.join(self.score.lines)}"
         self._show_goal()
-        preliminary = judge_drill(self._drill, self._answer, Truth(self._events.correct_components, self.began))
+        preliminary = evaluate_drill(self._drill, self._answer, Truth(self._events.correct_components, self.began))
         repair = "Now repair it, here or from another terminal: `w` has the form and the addresses; the time is running"
         return f"{'; '.join(preliminary.lines[:2])}. {repair}"
 

@@ -1,4 +1,4 @@
-"""Loads and runs two pretrained models on this machine: one compares subjects, the other judges contradictions.
+"""Loads and runs two pretrained models on this machine: one compares subjects, the other evaluates contradictions.
 
 The libraries belong to the extra `nli`. They are imported by name, so types check the same with and without it.
 """

@@ -17,13 +17,13 @@ MIN_SIMILARITY = 0.5
 MIN_NEAREST_SIMILARITY = 0.3  # for a statement and the one most similar to it, if they share a word
 _SUBJECT_PATTERN = re.compile(r"(?i)(?:the|our) ((?:[\w-]+ ){1,3}?)(?:is|are|was|were|has|have|will)\b")
 _SELF_REPORT = re.compile(r"(?:I|My)\b(?! (?:\S+ )?(?:think|believe|guess|heard|saw|found|checked|measured|sure)\b)")
-MAX_JUDGED_PAIRS = 300
+MAX_EVALUATED_PAIRS = 300
 MIN_CONTRADICTION_SCORE = 0.9  # in both directions: one alone also flags statements that merely differ
 MIN_CLAIM_WORDS = 3
 
 
 def choose_pairs(claims: Sequence[Meaning], similarities: Sequence[Sequence[float]]) -> list[tuple[Meaning, Meaning]]:
-    """Return the pairs that a model should judge, the most similar first.
+    """Return the pairs that a model should evaluate, the most similar first.
 
     An inference model assumes that two sentences describe one situation, so it calls many unrelated ones contradictory.
     """
@@ -70,21 +70,23 @@ class SentenceClassifier(Protocol):
 
 
 def find_contradictions(
-    statements: Sequence[Statement], judge: SentenceClassifier
+    statements: Sequence[Statement], evaluate: SentenceClassifier
 ) -> tuple[list[Contradiction], list[str]]:
     """Return the contradictions of the rules and of the model, and notes on who read the texts and on what was cut."""
-    notes = [f"texts read on this machine by {judge.name} and by rules of thumb"]
+    notes = [f"texts read on this machine by {evaluate.name} and by rules of thumb"]
     if len(statements) >= MAX_STATEMENTS:
         notes.append(f"only the first {MAX_STATEMENTS} sentences were read; split the texts")
-    pairs = _list_pairs(statements, judge)
-    if len(pairs) > MAX_JUDGED_PAIRS:
-        notes.append(f"the model read only the {MAX_JUDGED_PAIRS} most similar of {len(pairs)} pairs; split the texts")
+    pairs = _list_pairs(statements, evaluate)
+    if len(pairs) > MAX_EVALUATED_PAIRS:
+        notes.append(
+            f"the model read only the {MAX_EVALUATED_PAIRS} most similar of {len(pairs)} pairs; split the texts"
+        )
     found = {(c.first, c.second): c for c in text_claims.find_contradictions(statements)}
-    label = f"local model: {judge.name}"
-    for a, b in pairs[:MAX_JUDGED_PAIRS]:
+    label = f"local model: {evaluate.name}"
+    for a, b in pairs[:MAX_EVALUATED_PAIRS]:
         texts = (a.statement.assertion, b.statement.assertion)
         key = (a.statement.claim, b.statement.claim)
-        if any(judge.score_contradiction(*order) < MIN_CONTRADICTION_SCORE for order in (texts, texts[::-1])):
+        if any(evaluate.score_contradiction(*order) < MIN_CONTRADICTION_SCORE for order in (texts, texts[::-1])):
             continue
         if key in found:
             found[key] = replace(found[key], found_by=f"{found[key].found_by}; {label}")
@@ -94,11 +96,11 @@ def find_contradictions(
     return list(found.values()), notes
 
 
-def _list_pairs(statements: Sequence[Statement], judge: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:
+def _list_pairs(statements: Sequence[Statement], evaluate: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:
     first_by_text: dict[str, Statement] = {}
     for statement in filter(text_claims.is_claim, statements):
         first_by_text.setdefault(statement.assertion, statement)
     texts = [text for text in first_by_text if len(text.split()) >= MIN_CLAIM_WORDS]
     if len(texts) < 2:
         return []
-    return choose_pairs([read_meaning(first_by_text[text]) for text in texts], judge.measure_similarities(texts))
+    return choose_pairs([read_meaning(first_by_text[text]) for text in texts], evaluate.measure_similarities(texts))

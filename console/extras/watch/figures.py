@@ -11,7 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from console.model.cluster_level import Level
 from console.model.component import SERVER_ROLES
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.diagnosis import SEVERITIES
 from console.model.session_events import (
     DiagnosisDone,
@@ -115,7 +115,7 @@ class MetricsCollector:
 def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 blind", _LEVELS[view.level])
     yield _build_gauge("injections", "faults that are injected in this lab", len(view.active))
-    well = [(h.name, float(h.well)) for role in SERVER_ROLES for h in judge_components(view.cluster, role)]
+    well = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
     yield _build_gauges("component_well", "1 if all vantage points agree that it is healthy", "name", well)
     open_severities = [
         view.verdicts[i.id].severity for i in view.incidents if i.ended is None and i.id in view.verdicts

@@ -130,13 +130,13 @@ class Watch:
         """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
         detection."""
         session = self._session
-        judged = self._session.judged
-        await self._read_journal_once(judged[-1].incident.id if judged else "")
+        diagnosed = self._session.diagnosed
+        await self._read_journal_once(diagnosed[-1].incident.id if diagnosed else "")
         view = session.view()
         seeing = view.level is not Level.BLIND and not view.starting
         at = session.now(), time.time(), self._list_injected()
         troubles = self._trouble_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
-        list_due = partial(self._alerts.list_due_alerts, judged, *at, seeing=seeing)
+        list_due = partial(self._alerts.list_due_alerts, diagnosed, *at, seeing=seeing)
         return [*await asyncio.to_thread(list_due), *troubles, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:

@@ -151,7 +151,7 @@ def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
 
 
 async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[DoctorCheck]:
-    """Let the server, its webhooks and Chaos Mesh judge an object of each kind; nothing is injected."""
+    """Let the server, its webhooks and Chaos Mesh evaluate an object of each kind; nothing is injected."""
     target = next((p for p in pods if p.role is Role.STORE), None)
     if target is None:
         return []

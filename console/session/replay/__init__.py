@@ -1,1 +1,1 @@
-"""Replays flight records, as a session and as a judgement. It needs no cluster and reads only the record."""
+"""Replays flight records, as a session and as an evaluation. It needs no cluster and reads only the record."""

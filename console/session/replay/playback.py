@@ -1,4 +1,4 @@
-"""A flight record as a session: it is judged once in the background, and every moment of it can then be shown."""
+"""A flight record as a session: it is evaluated once in the background, and every moment of it can then be shown."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from typing import Any, cast
 
 from console.boundary.shapes import read_mapping
 from console.detect.detection import MAX_DETECTOR_WAIT_S
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident, rank_incident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.extras import load_extra
 from console.model.cluster import Cluster
-from console.model.cluster_level import judge_level
+from console.model.cluster_level import evaluate_level
 from console.model.component_health import is_load_running
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Revert
@@ -32,7 +32,7 @@ from console.session.timeline import Timeline
 
 from ..lookups import Lookups
 from .injections import read_histories
-from .judge import find_truth
+from .json_report import find_truth
 
 FRAME_PERIOD_S = 0.25
 SLICE_S = 0.008  # of the event loop at a time, while the frames are built
@@ -77,7 +77,7 @@ class ShownSession:
 class _Frame:
     t: float
     cluster: Cluster
-    judged: tuple[JudgedIncident, ...]
+    diagnosed: tuple[DiagnosedIncident, ...]
     events: int
     timers: tuple[Timer, ...] = ()
     injections: tuple[Injection, ...] = ()
@@ -115,7 +115,7 @@ class ReplaySession(ShownSession):
         self._injections: tuple[Injection, ...] = ()
 
     async def start(self) -> None:
-        """Begin to judge the record and to play it."""
+        """Begin to evaluate the record and to play it."""
         self._tasks = [
             asyncio.create_task(self._build_frames(), name="frames"),
             asyncio.create_task(self._play(), name="play"),
@@ -160,7 +160,7 @@ class ReplaySession(ShownSession):
     # -- frames -----------------------------------------------------------------------------------------------------
 
     async def _build_frames(self) -> None:
-        """Fold and judge the whole record, in short slices of the event loop."""
+        """Fold and evaluate the whole record, in short slices of the event loop."""
         for obs in self._record.observations:
             if obs.src != LAB:
                 self._follow_injections(obs.t)
@@ -201,7 +201,7 @@ class ReplaySession(ShownSession):
         changed |= self._pipeline.feed(obs)
         self._timeline.observe(obs, self._pipeline.cluster, self._pipeline.detection.incidents)
         if changed:
-            for change in self._incidents.find_changes(obs.t, (j.incident for j in self._pipeline.judged)):
+            for change in self._incidents.find_changes(obs.t, (j.incident for j in self._pipeline.diagnosed)):
                 self._timeline.take(change)
         if changed or obs.t - self._times[-1] >= self._every:
             self._add_frame(obs.t)
@@ -212,11 +212,11 @@ class ReplaySession(ShownSession):
             self._every *= 2
         self._events = self._timeline.events
         cluster = self._pipeline.cluster
-        judged = self._pipeline.judged
+        diagnosed = self._pipeline.diagnosed
         last = self._frames[-1]
-        if not last.timers or judged != last.judged or self._injections is not last.injections:
-            self._timing.update(self._injections, judged, _build_diagnosis_run(judged), cluster)
-        self._frames.append(_Frame(t, cluster, judged, len(self._events), self._timing.timers, self._injections))
+        if not last.timers or diagnosed != last.diagnosed or self._injections is not last.injections:
+            self._timing.update(self._injections, diagnosed, _build_diagnosis_run(diagnosed), cluster)
+        self._frames.append(_Frame(t, cluster, diagnosed, len(self._events), self._timing.timers, self._injections))
         self._times.append(t)
         self._version += 1
 
@@ -278,7 +278,7 @@ class ReplaySession(ShownSession):
     def view(self) -> View:
         """Return the view at the present position."""
         frame = self._frames[max(0, bisect.bisect_right(self._times, self._position) - 1)]
-        incidents = tuple(j.incident for j in frame.judged)
+        incidents = tuple(j.incident for j in frame.diagnosed)
         return View(
             seq=self._version,
             now=self._position,
@@ -286,17 +286,17 @@ class ReplaySession(ShownSession):
             mode=Mode.REPLAY,
             project=self._record.path.name,
             cluster=frame.cluster,
-            level=judge_level(frame.cluster, incidents),
+            level=evaluate_level(frame.cluster, incidents),
             blind=self._blind,
             read_only=True,
             read_only_reason=READ_ONLY_REASON,
             injections=frame.injections,
             limit=sum(injection.state.live for injection in frame.injections),
             incidents=incidents,
-            verdicts={j.incident.id: j.diagnosis for j in frame.judged},
-            causes=self._timing.find_causes(frame.injections, frame.judged),
+            verdicts={j.incident.id: j.diagnosis for j in frame.diagnosed},
+            causes=self._timing.find_causes(frame.injections, frame.diagnosed),
             timers=frame.timers,
-            diagnosis=_build_diagnosis_run(frame.judged),
+            diagnosis=_build_diagnosis_run(frame.diagnosed),
             timeline=self._events[: frame.events],
             playback=Playback(
                 self._position, self._record.duration, self._speed, self._playing, self._list_marks(), self.ready
@@ -310,8 +310,8 @@ class ReplaySession(ShownSession):
 
     def _list_marks(self) -> tuple[tuple[float, str], ...]:
         """Return the times of the detected incidents and of the injections."""
-        marks = [(j.incident.opened, "detected") for j in self._pipeline.judged]
-        marks += [(j.incident.ended, "recovered") for j in self._pipeline.judged if j.incident.ended is not None]
+        marks = [(j.incident.opened, "detected") for j in self._pipeline.diagnosed]
+        marks += [(j.incident.ended, "recovered") for j in self._pipeline.diagnosed if j.incident.ended is not None]
         marks += [(t, "fault") for t in {history.planned for history in self._histories}]
         marks += [
             (t, "reverted") for t in {history.removed for history in self._histories} if t <= self._record.duration
@@ -373,20 +373,20 @@ def _iterate_steps(start: float, end: float) -> Iterator[float]:
         yield start
 
 
-def _build_diagnosis_run(incidents: Sequence[JudgedIncident]) -> DiagnosisRun | None:
+def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun | None:
     """Return the rules' answer to the worst open incident, else to the newest."""
     if not incidents:
         return None
     still_open = (each for each in reversed(incidents) if each.incident.ended is None)
-    judged = max(still_open, key=rank_incident, default=incidents[-1])
+    diagnosed = max(still_open, key=rank_incident, default=incidents[-1])
     return DiagnosisRun(
-        incident=judged.incident.id,
+        incident=diagnosed.incident.id,
         author="rules",
         status=DiagnosisStatus.DONE,
-        started=judged.incident.opened,
-        text=judged.diagnosis.narrative,
-        finished=judged.incident.opened,  # the rules answer at once
-        diagnosis=judged.diagnosis,
+        started=diagnosed.incident.opened,
+        text=diagnosed.diagnosis.narrative,
+        finished=diagnosed.incident.opened,  # the rules answer at once
+        diagnosis=diagnosed.diagnosis,
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from random import Random
 
 from console.diagnose.llm.bundle import Bundle, CalmHistory, build_bundle
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
 from console.model.vocabulary import FaultWord
 from console.sim.physics.engine.containers import SimContainer
@@ -141,7 +141,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
         target=component,
         views={
             m: ModeResult(
-                tuple(_build_incident(j, fault_t) for j in w.judged if not is_hold_of_pd(j, flight.world)), live[m]
+                tuple(_build_incident(j, fault_t) for j in w.diagnosed if not is_hold_of_pd(j, flight.world)), live[m]
             )
             for m, w in flight.watches.items()
         },
@@ -152,34 +152,37 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     )
 
 
-def is_hold_of_pd(judged: JudgedIncident, world: World) -> bool:
+def is_hold_of_pd(diagnosed: DiagnosedIncident, world: World) -> bool:
     """Return whether an incident truly says that PD keeps a slow store without leaders, which no act did."""
     held = world.stores.get(world.pd.schedule.slow_hold.store or 0)
-    return held is not None and (judged.diagnosis.fault, judged.diagnosis.component) == (FaultWord.EVICTION, held.name)
+    return held is not None and (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == (
+        FaultWord.EVICTION,
+        held.name,
+    )
 
 
 def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: CalmHistory) -> Bundle | None:
-    judged = next((j for j in watch.judged if j.incident.opened >= fault_t - 0.5), None)
-    return build_bundle(judged.incident, watch.cluster, calm=calm) if judged else None
+    diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
+    return build_bundle(diagnosed.incident, watch.cluster, calm=calm) if diagnosed else None
 
 
 def _rank_first_incident(watch: DiagnosisPipeline, fault_t: float) -> tuple[tuple[str, str, float], ...]:
-    judged = next((j for j in watch.judged if j.incident.opened >= fault_t - 0.5), None)
-    return _list_hypotheses(judged) if judged else ()
+    diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
+    return _list_hypotheses(diagnosed) if diagnosed else ()
 
 
-def _list_hypotheses(judged: JudgedIncident) -> tuple[tuple[str, str, float], ...]:
-    return tuple((h.fault, h.component, h.confidence) for h in judged.diagnosis.hypotheses)
+def _list_hypotheses(diagnosed: DiagnosedIncident) -> tuple[tuple[str, str, float], ...]:
+    return tuple((h.fault, h.component, h.confidence) for h in diagnosed.diagnosis.hypotheses)
 
 
-def _build_incident(judged: JudgedIncident, fault_t: float) -> FlightIncident:
-    i = judged.incident
+def _build_incident(diagnosed: DiagnosedIncident, fault_t: float) -> FlightIncident:
+    i = diagnosed.incident
     return FlightIncident(
         opened=round(i.opened - fault_t, 2),
         began=round(i.began - fault_t, 2),
         ended=None if i.ended is None else round(i.ended - fault_t, 2),
         detected={k: round(v - fault_t, 2) for k, v in i.find_detection_times().items()},
-        severity=judged.diagnosis.severity,
-        ranked=_list_hypotheses(judged),
+        severity=diagnosed.diagnosis.severity,
+        ranked=_list_hypotheses(diagnosed),
         rolled=",".join(sorted((*i.restarted_before, *i.components))) if i.restarted_before else "",
     )

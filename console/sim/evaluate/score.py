@@ -31,10 +31,10 @@ FOLD_COUNT = 5
 MIN_STEP = 1e-9
 MIN_ANSWERS = 20  # fewer answers have no statistical value
 
-JudgedAnswer = tuple[float, bool]  # confidence, right
+EvaluatedAnswer = tuple[float, bool]  # confidence, right
 
 
-def fit_line(answers: Sequence[JudgedAnswer]) -> Platt:
+def fit_line(answers: Sequence[EvaluatedAnswer]) -> Platt:
     """Fit the line that makes the answers most likely (Newton's method; a step is halved until it helps)."""
     right = sum(ok for _, ok in answers)
     targets = {True: (right + 1) / (right + 2), False: 1 / (len(answers) - right + 2)}
@@ -73,14 +73,14 @@ def _calculate_loss(points: Sequence[tuple[float, float]], a: float, b: float) -
     return sum(max(z, 0.0) + math.log1p(math.exp(-abs(z))) - y * z for z, y in lines)
 
 
-def calculate_brier(answers: Sequence[JudgedAnswer]) -> float:
+def calculate_brier(answers: Sequence[EvaluatedAnswer]) -> float:
     """Return the mean squared difference between confidence and truth."""
     return sum((p - ok) ** 2 for p, ok in answers) / len(answers)
 
 
-def cross_validate(answers: Sequence[JudgedAnswer]) -> float:
+def cross_validate(answers: Sequence[EvaluatedAnswer]) -> float:
     """Return the Brier score of answers that are corrected by a line fitted without them, for every fifth in turn."""
-    corrected: list[JudgedAnswer] = []
+    corrected: list[EvaluatedAnswer] = []
     for fold in range(FOLD_COUNT):
         line = fit_line([a for i, a in enumerate(answers) if i % FOLD_COUNT != fold])
         corrected += [(line(p), ok) for i, (p, ok) in enumerate(answers) if i % FOLD_COUNT == fold]
@@ -261,7 +261,7 @@ def _summarize_values(values: Sequence[float]) -> TimeFigures:
     }
 
 
-def _list_answers(rows: Sequence[FlightScore]) -> list[JudgedAnswer]:
+def _list_answers(rows: Sequence[FlightScore]) -> list[EvaluatedAnswer]:
     return [(r.confidence, r.right) for r in rows if r.detected is not None]
 
 

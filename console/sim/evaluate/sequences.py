@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 from statistics import fmean, median
 
-from console.diagnose.pipeline import DiagnosisPipeline, JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.diagnose.rules import SURE_CONFIDENCE
 from console.model.cluster import Interval
 from console.model.observation import Observation
@@ -130,7 +130,7 @@ class _Run:
     def _feed(self, obs: Observation) -> None:
         if self.pipeline.feed(obs) and obs.t > 0:  # at zero the observer is still being created
             self.observer.note_input()
-            for j in self.pipeline.judged:
+            for j in self.pipeline.diagnosed:
                 if j.diagnosis.confidence >= SURE_CONFIDENCE:
                     self.sure_names.setdefault(j.incident.id, set()).add((j.diagnosis.fault, j.diagnosis.component))
 
@@ -154,12 +154,12 @@ def play_sequence(seed: int) -> tuple[list[SequenceStep], _Run]:
 def run_sequence(seed: int) -> SequenceResult:
     """Play and score one sequence. The result depends on the seed alone."""
     steps, run = play_sequence(seed)
-    left = [j for j in run.pipeline.judged if not j.incident.flicker]
+    left = [j for j in run.pipeline.diagnosed if not j.incident.flicker]
     counts = Counter[str]()
     mistakes = []
     for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
         near = [j for j in left if _is_about(j, step)]
-        correct = [judged for judged in near if is_correct_diagnosis(judged.diagnosis.fault, step.fault)]
+        correct = [diagnosed for diagnosed in near if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault)]
         told = next(iter(correct or near), None)
         left = [j for j in left if j is not told]
         is_named = told is not None and is_correct_diagnosis(told.diagnosis.fault, step.fault)
@@ -182,14 +182,14 @@ def run_sequence(seed: int) -> SequenceResult:
     return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
 
 
-def _is_about(judged: JudgedIncident, step: SequenceStep) -> bool:
-    is_there = judged.diagnosis.component in (step.component, "cluster", WHOLE_PD)
-    return is_there and abs(judged.incident.began - step.began) <= MAX_GREY_ERROR_S
+def _is_about(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
+    is_there = diagnosed.diagnosis.component in (step.component, "cluster", WHOLE_PD)
+    return is_there and abs(diagnosed.incident.began - step.began) <= MAX_GREY_ERROR_S
 
 
-def _describe_incident(judged: JudgedIncident) -> str:
-    d = judged.diagnosis
-    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {judged.incident.began:.1f} s"
+def _describe_incident(diagnosed: DiagnosedIncident) -> str:
+    d = diagnosed.diagnosis
+    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed.incident.began:.1f} s"
 
 
 def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from console.model.cluster import Cluster
-from console.model.cluster_status import ClusterStatus, build_cluster_status, judge_shown_regions
+from console.model.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import (
     ComponentHealth,
     Condition,
-    judge_components,
+    evaluate_components,
     list_components,
     list_plain_servers,
 )
@@ -157,14 +157,14 @@ class MapReader:
         self._injected.update(*self._cuts)
         listed = view.cluster.region_list
         has_list = listed.is_whole and is_list_current(view.cluster) and not self._status.is_unknown
-        self._regions = judge_shown_regions(view) if has_list else None
+        self._regions = evaluate_shown_regions(view) if has_list else None
         causes = (cause for cause in self._status.causes if not cause.is_over)
         self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
 
     def read_content(self, max_nodes: int) -> MapContent:
         """Return the content, with at most so many nodes."""
         cluster = self._cluster
-        members = judge_components(cluster, Role.PD)
+        members = evaluate_components(cluster, Role.PD)
         regions = self._regions
         is_leaderless = cluster.leader in self._status.lost
         return MapContent(

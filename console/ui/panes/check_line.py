@@ -39,11 +39,11 @@ def _merge_cells(column: Sequence[str]) -> Span:
 
 def describe_check(check: CheckState) -> list[Line]:
     """Return the verdict of the check so far, then what limits it."""
-    judgement = check.judgement
-    if judgement.verdict is Verdict.VIOLATED:
-        verdict = line((format_counts(judgement), "bad"))
-    elif judgement.checked or not check.is_running:
-        verdict = line((format_counts(judgement), "t" if judgement.verdict is Verdict.VALID else "warn"))
+    analysis = check.analysis
+    if analysis.verdict is Verdict.VIOLATED:
+        verdict = line((format_counts(analysis), "bad"))
+    elif analysis.checked or not check.is_running:
+        verdict = line((format_counts(analysis), "t" if analysis.verdict is Verdict.VALID else "warn"))
     else:
         verdict = line(("the check is starting", "dim"))
     limit = check.trouble or (check.describe_unled() if check.is_running else "")

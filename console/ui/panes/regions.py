@@ -7,7 +7,7 @@ from collections import Counter
 from textual.reactive import reactive
 
 from console.model.cluster import Cluster, PdRegion
-from console.model.cluster_status import build_cluster_status, judge_shown_regions
+from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.component import natural_sort_key
 from console.model.region_health import (
     FRESH_CHANGE_S,
@@ -62,11 +62,11 @@ class RegionTable(Listing):
 
     def __init__(self) -> None:
         super().__init__(id="regions")
-        self.judged: list[RegionHealth] = []
+        self.evaluated: list[RegionHealth] = []
         self._needs_legend = False
 
     def watch_view(self) -> None:
-        self.judged = judge_shown_regions(self.view) if _has_list(self.view) else []
+        self.evaluated = evaluate_shown_regions(self.view) if _has_list(self.view) else []
         self.rebuild()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:  # noqa: ARG002
@@ -85,7 +85,7 @@ class RegionTable(Listing):
         if has_list and listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
             parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
         if has_list and listed.is_whole:
-            counts = Counter(health.state for health in self.judged)
+            counts = Counter(health.state for health in self.evaluated)
             troubles = (state for state in RegionState if counts[state] and state is not RegionState.OK)
             parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in troubles]
         else:
@@ -96,8 +96,8 @@ class RegionTable(Listing):
     def build_footer(self) -> Line:
         if error := self.view.cluster.region_list.error:
             return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
-        if not self.view.cluster.region_list.is_whole and self.judged:
-            return line((f"{len(self.judged)} of the troubled, hot and moving regions", "dim"))
+        if not self.view.cluster.region_list.is_whole and self.evaluated:
+            return line((f"{len(self.evaluated)} of the troubled, hot and moving regions", "dim"))
         legend = (line(glyph, (f" {state.value}", "dim")) for state, glyph in _PEER_GLYPHS.items())
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 
@@ -107,8 +107,10 @@ class RegionTable(Listing):
         self._needs_legend = False
         if not _has_list(view):
             return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
-        shown = [h for h in self.judged if is_match(self.filter_text, _build_search_text(h))]
-        stores = sorted({*_list_stores(view.cluster), *(n for h in self.judged for n in h.peers)}, key=natural_sort_key)
+        shown = [h for h in self.evaluated if is_match(self.filter_text, _build_search_text(h))]
+        stores = sorted(
+            {*_list_stores(view.cluster), *(n for h in self.evaluated for n in h.peers)}, key=natural_sort_key
+        )
         width = max((count_cells(name) + 2 for name in stores), default=0)
         room = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
         if listed.is_whole and width <= room:
@@ -135,7 +137,7 @@ class RegionTable(Listing):
             columns,
             grows="change",
         )
-        leaders = Counter(health.leader for health in self.judged)
+        leaders = Counter(health.leader for health in self.evaluated)
         head: dict[str, Cell] = {c.key: (c.title, "head") for c in table.columns}
         head |= {f"@{name}": _build_store_name(view, name) for name in stores}
         sums: dict[str, Cell] = {f"@{n}": (f"  {leaders[n]}", "strong" if leaders[n] else "dim") for n in stores}

@@ -100,11 +100,11 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
     criteria_width = columns - GAUGES_WIDTH - 2
     gauges = _build_gauges(run.gauges, min(columns, GAUGES_WIDTH))
     if gauges and criteria_width >= MIN_CRITERIA_WIDTH:
-        pairs = zip_longest(gauges, _build_judgements(run, run.verdicts, criteria_width), fillvalue=EMPTY_LINE)
+        pairs = zip_longest(gauges, _build_analyses(run, run.verdicts, criteria_width), fillvalue=EMPTY_LINE)
         rows += [line(*pad(left, GAUGES_WIDTH + 2), *right) for left, right in pairs]
     else:
-        rows += [*_build_judgements(run, run.verdicts, columns), *gauges]
-    rows += [EMPTY_LINE, *_build_judgements(run, run.gates, columns), EMPTY_LINE]
+        rows += [*_build_analyses(run, run.verdicts, columns), *gauges]
+    rows += [EMPTY_LINE, *_build_analyses(run, run.gates, columns), EMPTY_LINE]
     for t, what, detail in run.steps:
         head = line((f"{format_clock_tenths(t)} ", "dim"), *pad(line((_STEP_WORDS.get(what, what), "act")), 15))
         parts = wrap(detail, columns - measure_width(head)) or [""]
@@ -116,11 +116,11 @@ def _build_progress(run: ExperimentRun, columns: int) -> list[Line]:
     return rows
 
 
-def _build_judgements(run: ExperimentRun, judged: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
+def _build_analyses(run: ExperimentRun, evaluated: Sequence[tuple[str, str, bool | None]], columns: int) -> list[Line]:
     """Return criteria or gates; while the run lasts, with the verdicts that they would get now."""
     words = _FINAL_MARKS if run.status else _INTERIM_MARKS
     return [
-        one for name, measured, passed in judged for one in _build_judgement(*words[passed], name, measured, columns)
+        one for name, measured, passed in evaluated for one in _build_analysis(*words[passed], name, measured, columns)
     ]
 
 
@@ -156,7 +156,7 @@ def _build_result(run: ExperimentRun, columns: int) -> list[Line]:
     return [head, *outage, *(line((p, "t")) for p in wrap(run.why, columns))]
 
 
-def _build_judgement(word: str, tone: str, name: str, measured: str, columns: int) -> list[Line]:
+def _build_analysis(word: str, tone: str, name: str, measured: str, columns: int) -> list[Line]:
     head = line((f"{word} ", tone), (f"{name}  ", "strong"))
     parts = wrap(measured, max(10, columns - measure_width(head))) or [""]
     return [line(*(head if n == 0 else pad(EMPTY_LINE, measure_width(head))), (p, "dim")) for n, p in enumerate(parts)]

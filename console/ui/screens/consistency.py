@@ -86,7 +86,7 @@ def draw_lanes(view: View, check: CheckState, cell_s: float, columns: int) -> li
     """Return the times in seconds, as a violation names them, the faults, the lanes and the legend."""
     cells = columns - LABEL_WIDTH
     end = check.ticks[-1].ended if check.ticks else check.began
-    if evidence := check.judgement.evidence:  # the lanes stand still before the contradiction leaves them
+    if evidence := check.analysis.evidence:  # the lanes stand still before the contradiction leaves them
         end = min(end, max(evidence[0].began + cells * cell_s * 2 / 3, max(op.ended for op in evidence) + 2 * cell_s))
     first = int(max(check.began, end - cells * cell_s) // cell_s) + 1
     began = first * cell_s
@@ -185,15 +185,15 @@ class Lanes(Listing):
         check = self.view.cluster.consistency
         if check is None:
             return [Row(line(("No consistency check has run.", "dim")))]
-        judgement = check.judgement
+        analysis = check.analysis
         rows = [*draw_lanes(self.view, check, SECONDS_PER_CELL[self.zoom], columns), EMPTY_LINE]
-        if judgement.evidence:
-            rows += draw_evidence(judgement.evidence, columns)
-        rows += (line((part, "bad" if judgement.evidence else "t")) for part in wrap(judgement.reason, columns) if part)
-        if judgement.reason:
+        if analysis.evidence:
+            rows += draw_evidence(analysis.evidence, columns)
+        rows += (line((part, "bad" if analysis.evidence else "t")) for part in wrap(analysis.reason, columns) if part)
+        if analysis.reason:
             rows.append(EMPTY_LINE)
         facts = (
-            ("result", f"{format_counts(judgement)}; {check.not_done:,} not done"),
+            ("result", f"{format_counts(analysis)}; {check.not_done:,} not done"),
             ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),
             ("trouble", check.trouble),
             ("history", hide_private(check.history) if self.view.is_presented else check.history),

@@ -107,23 +107,23 @@ def build_unsent_bar(message: str, columns: int) -> list[Line]:
 
 def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     """Return the counts of the consistency check, its longest time without a write, and the sentence of a violation."""
-    judgement = check.judgement
-    tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(judgement.verdict, "warn" if check.history else "info")
+    analysis = check.analysis
+    tone = {Verdict.VALID: "ok", Verdict.VIOLATED: "bad"}.get(analysis.verdict, "warn" if check.history else "info")
     phase = "" if check.phase is CheckPhase.RECORDING else check.phase.upper()
     word = phase if phase and check.history and columns < 100 else f"CHECK {phase}".strip()
     head = line((f" {word} ", f"chip-{tone}"), " ")
     tail = line(("C", "key"), (" lanes ", "dim"))
     gap = f"{check.longest_gap_s:.1f} s"
     parts = [
-        line((format_counts(judgement), "bad" if tone == "bad" else "strong")),
+        line((format_counts(analysis), "bad" if tone == "bad" else "strong")),
         line(("longest without a write " if columns >= 100 else "max gap ", "dim"), gap),
     ]
     if check.stale_reads and check.is_running:
         parts.append(line(("stale reads", "warn")))
     shown = join_parts(parts if check.history else (), columns - measure_width(head))
     is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
-    has_reason = judgement.checked or not check.is_running
-    reason = check.trouble or (judgement.reason if has_reason else "")
+    has_reason = analysis.checked or not check.is_running
+    reason = check.trouble or (analysis.reason if has_reason else "")
     if not reason and check.is_running:
         reason = check.describe_unled()
     reason_tone = "bad" if tone == "bad" else "warn"
@@ -183,8 +183,8 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
 
 def _build_playback_status(playback: Playback) -> Line:
     """Return how much of the record is analysed; once it is complete, the mark that was passed last."""
-    if playback.judged is not None and playback.judged < playback.duration:
-        return line((f" judged {int(100 * playback.judged / playback.duration):2}%", "info"))
+    if playback.evaluated is not None and playback.evaluated < playback.duration:
+        return line((f" judged {int(100 * playback.evaluated / playback.duration):2}%", "info"))
     passed = [label for t, label in playback.marks if t <= playback.position]
     return line((f" {passed[-1]:<10}"[:11], MARK_STYLES.get(passed[-1], "info"))) if passed else line(" " * 11)
 

@@ -1,4 +1,4 @@
-"""Test the advisor's modes: the files are complete, and rules answer each section or leave it to judgement."""
+"""Test the advisor's modes: the files are complete, and rules answer each section or leave it to evaluation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test the trial of the failure modes: results with evidence, trends, and checks for modes that no flight can judge."""
+"""Test the trial of the failure modes: results with evidence, trends, and checks for modes without a flight."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from console.storage.database import open_database
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(CHECKED_APART))
-def test_what_no_flight_can_judge_has_a_check_of_its_own(name: str) -> None:
+def test_what_no_flight_can_evaluate_has_a_check_of_its_own(name: str) -> None:
     result = run_check(name, 3)
     if result.defended is None and os.geteuid() != 0:
         pytest.skip(result.evidence)

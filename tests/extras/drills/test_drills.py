@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
 from console.extras.drills.curtain import RepairError, parse_repair
@@ -21,7 +21,7 @@ from console.extras.drills.drill_score import (
     DrillAnswer,
     DrillAnswerError,
     Truth,
-    judge_drill,
+    evaluate_drill,
     parse_answer,
 )
 from console.extras.drills.learning_path import (
@@ -31,7 +31,7 @@ from console.extras.drills.learning_path import (
     list_learners,
     list_progress,
 )
-from console.extras.drills.lesson import SECTION_TEXTS, Lesson, build_text, judge_sections
+from console.extras.drills.lesson import SECTION_TEXTS, Lesson, build_text, evaluate_sections
 from console.extras.drills.scripted_operator import play_drill, try_drill
 from console.extras.drills.veil import build_learner_session
 from console.model.fault import InjectionState
@@ -52,7 +52,7 @@ QUICK_DRILLS = (
     "refuted",
     "postmortem",
     "runbook",
-)  # one drill for each way of judging
+)  # one drill for each way of evaluating
 NOW = 1e9
 
 
@@ -95,7 +95,7 @@ def test_it_can_be_solved_from_what_is_seen(name: str) -> None:
 
 def _answer_as_explained(session: Session, drill: Drill) -> str:
     """Answer with the console's own explanation; a client that only sends more load does not count as a fault."""
-    asked = [j for j in session.judged if j.incident.sure and not _is_load_increase(j)]
+    asked = [j for j in session.diagnosed if j.incident.sure and not _is_load_increase(j)]
     if not asked:
         return NO_FAULT
     if "rolling restart" in asked[-1].diagnosis.narrative and all(j.diagnosis.severity == "info" for j in asked):
@@ -104,29 +104,30 @@ def _answer_as_explained(session: Session, drill: Drill) -> str:
     return f"{best.fault} {best.component}"
 
 
-def _is_load_increase(judged_: JudgedIncident) -> bool:
-    return judged_.diagnosis.severity == "info" and judged_.diagnosis.component == "ycsb"
+def _is_load_increase(evaluated_: DiagnosedIncident) -> bool:
+    return evaluated_.diagnosis.severity == "info" and evaluated_.diagnosis.component == "ycsb"
 
 
-# -- judging ---------------------------------------------------------------------------------------------------------
+# -- evaluating
+# ---------------------------------------------------------------------------------------------------------
 
 
 def test_what_counts_is_kind_and_place_then_the_rest() -> None:
     drill, truth = load_drills()["dead-store"], Truth(frozenset(("tikv1",)), 100.0)
     whole = DrillAnswer("kill", "tikv1", 98.0, "exit code 137", "start it again")
-    assert judge_drill(drill, whole, truth).points == 100
-    assert judge_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
-    assert judge_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
-    assert judge_drill(drill, DrillAnswer("kill", "tikv1", after=300.0), truth).points < 80
-    assert not judge_drill(drill, DrillAnswer("kill", "tikv2", 98.0, "137", "start"), truth).passed
-    assert not judge_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
+    assert evaluate_drill(drill, whole, truth).points == 100
+    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1"), truth).points == 80
+    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", hints=2), truth).points == 80 - 2 * HINT_PRICE
+    assert evaluate_drill(drill, DrillAnswer("kill", "tikv1", after=300.0), truth).points < 80
+    assert not evaluate_drill(drill, DrillAnswer("kill", "tikv2", 98.0, "137", "start"), truth).passed
+    assert not evaluate_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
 
 
 def test_who_knows_it_and_does_harm_has_not_passed() -> None:
     drill, truth = load_drills()["put-back"], Truth(frozenset(("tikv1",)), 100.0)
     said = DrillAnswer("pause", "tikv1", 99.0, "paused", "unpause")
-    assert judge_drill(drill, said, truth, DeedResult(1.0, "well")).points == 100
-    assert not judge_drill(drill, said, truth, DeedResult(0.0, "not done")).passed
+    assert evaluate_drill(drill, said, truth, DeedResult(1.0, "well")).points == 100
+    assert not evaluate_drill(drill, said, truth, DeedResult(0.0, "not done")).passed
 
 
 def test_an_experiment_is_ended_when_there_is_a_reason_and_not_before() -> None:
@@ -167,12 +168,12 @@ def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
         read_ = build_text(seed)
         found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
         assert found == read_.wrong
-        assert judge_sections(read_, " ".join(read_.wrong)) == DeedResult(1.0, "every mistake found")
-        other = judge_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
+        assert evaluate_sections(read_, " ".join(read_.wrong)) == DeedResult(1.0, "every mistake found")
+        other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
         assert isinstance(other, DeedResult)
         assert other.share == 0
     with pytest.raises(DrillAnswerError, match="weather is not a section"):
-        judge_sections(build_text(1), "weather")
+        evaluate_sections(build_text(1), "weather")
 
 
 # -- kept attempts ---------------------------------------------------------------------------------------------------

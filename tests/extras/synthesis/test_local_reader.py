@@ -32,7 +32,7 @@ class FakeClassifier:
 
 
 @pytest.mark.parametrize(
-    ("text", "judge", "finders"),
+    ("text", "evaluate", "finders"),
     [
         (REWORDED_PAIR, FakeClassifier(), ["local model: fake"]),
         (REWORDED_PAIR, FakeClassifier(scores=(1.0, 0.5)), []),
@@ -43,8 +43,8 @@ class FakeClassifier:
         (FIGURES, FakeClassifier(scores=(0.0, 0.0)), ["rule of thumb: different figures"]),
     ],
 )
-def test_a_pair_is_listed_once_with_its_finders(text: str, judge: FakeClassifier, finders: list[str]) -> None:
-    found, _ = local_reader.find_contradictions(split_statements({"n": text}), judge)
+def test_a_pair_is_listed_once_with_its_finders(text: str, evaluate: FakeClassifier, finders: list[str]) -> None:
+    found, _ = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
     assert [c.found_by for c in found] == finders
 
 
@@ -60,14 +60,14 @@ def test_a_pair_is_listed_once_with_its_finders(text: str, judge: FakeClassifier
         "Ann: I am on vacation.\nBo: I am in the office.",
     ],
 )
-def test_statements_that_cannot_contradict_are_not_judged(text: str) -> None:
-    judge = FakeClassifier()
-    local_reader.find_contradictions(split_statements({"n": text}), judge)
-    assert not judge.asked
+def test_statements_that_cannot_contradict_are_not_evaluated(text: str) -> None:
+    evaluate = FakeClassifier()
+    local_reader.find_contradictions(split_statements({"n": text}), evaluate)
+    assert not evaluate.asked
 
 
 def test_too_many_pairs_are_cut_with_a_note() -> None:
-    judge, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
-    _, notes = local_reader.find_contradictions(split_statements({"n": text}), judge)
-    assert len(judge.asked) == local_reader.MAX_JUDGED_PAIRS
+    evaluate, text = FakeClassifier(scores=(0.0, 0.0)), "\n".join(f"The job takes {n} s." for n in range(30))
+    _, notes = local_reader.find_contradictions(split_statements({"n": text}), evaluate)
+    assert len(evaluate.asked) == local_reader.MAX_EVALUATED_PAIRS
     assert "only the 300 most similar of 435 pairs" in notes[-1]

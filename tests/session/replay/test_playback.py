@@ -49,7 +49,7 @@ async def test_a_record_longer_than_its_frames_is_shown_to_its_end(monkeypatch: 
     assert 15 < session.view().cluster.t <= 20
 
 
-async def test_a_pause_of_years_is_passed_over_and_how_far_it_is_judged_is_told() -> None:
+async def test_a_pause_of_years_is_passed_over_and_how_far_it_is_evaluated_is_told() -> None:
     ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, 9e7)]
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
     told = session.view().playback

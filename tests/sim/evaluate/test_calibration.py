@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.diagnose.rules import Platt
-from console.sim.evaluate.score import JudgedAnswer, calculate_brier, cross_validate, fit_line
+from console.sim.evaluate.score import EvaluatedAnswer, calculate_brier, cross_validate, fit_line
 
 
-def build_answers(true: Platt, n: int = 4000) -> list[JudgedAnswer]:
+def build_answers(true: Platt, n: int = 4000) -> list[EvaluatedAnswer]:
     """Return claims over all confidences, which come true as often as `true` says."""
     chance = Random(5)
     claims = [chance.uniform(0.05, 0.99) for _ in range(n)]
@@ -44,7 +44,7 @@ CLAIMS = st.tuples(st.sampled_from([0.02, 0.5, 0.52, 0.97, 0.98, 0.99]), st.bool
 
 @pytest.mark.thorough
 @given(st.lists(CLAIMS, min_size=1, max_size=60))
-def test_whatever_was_claimed_has_a_fit(claims: list[JudgedAnswer]) -> None:
+def test_whatever_was_claimed_has_a_fit(claims: list[EvaluatedAnswer]) -> None:
     """With few different confidences, nearly all right, Newton's plain steps would diverge."""
     line = fit_line(claims)
     assert all(0 <= line(p) <= 1 for p, _ in claims)

@@ -49,12 +49,12 @@ def list_shapes(stream: Iterable[Observation]) -> Shapes:
     return dict(shapes)
 
 
-def judge(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
+def evaluate(stream: Iterable[Observation]) -> tuple[Reach, set[str]]:
     """Return how the target's port answers in the end, and the faults that are diagnosed there."""
     pipeline = DiagnosisPipeline()
     for obs in stream:
         pipeline.feed(obs)
-    faults = {j.diagnosis.fault for j in pipeline.judged if j.incident.component == TARGET}
+    faults = {j.diagnosis.fault for j in pipeline.diagnosed if j.incident.component == TARGET}
     return pipeline.cluster.get_port_probe(TARGET).reach, faults
 
 
@@ -78,9 +78,11 @@ async def test_the_copy_emits_what_the_real_sources_emit(tmp_path: Path, fault: 
             await session.start()
             await wait_until(lambda: has_heard_all(session.view().cluster))
             sim.call(lambda world: ACT_BY_NAME[fault](world, [world.find_container(TARGET)], 1.0))
-            await wait_until(lambda: judge(copied)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach)
+            await wait_until(
+                lambda: evaluate(copied)[0] is session.view().cluster.get_port_probe(TARGET).reach is reach
+            )
         finally:
             await session.close("over")
     real = list(read_record(session.components.recording.path).observations)
     assert list_shapes(copied) == list_shapes(real)
-    assert judge(copied) == judge(real) == (reach, {fault})
+    assert evaluate(copied) == evaluate(real) == (reach, {fault})

@@ -25,7 +25,7 @@ class AnswerSection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     name: str
     asks: str  # its required content
-    # The advisor's sources of facts for it, in order; empty if it needs judgement, which rules do not have.
+    # The advisor's sources of facts for it, in order; empty if it needs evaluation, which rules do not have.
     facts: tuple[str, ...] = ()
 
 

@@ -9,7 +9,7 @@ from datetime import datetime, time
 from enum import StrEnum
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import SEVERITIES
 from console.model.incident import Incident
 from console.model.text import clean_block, clean_line
@@ -77,7 +77,7 @@ class IncidentAlerts:
 
     def list_due_alerts(
         self,
-        judged: Sequence[JudgedIncident],
+        diagnosed: Sequence[DiagnosedIncident],
         now: float,
         wall: float,
         injected: Sequence[str] = (),
@@ -93,7 +93,7 @@ class IncidentAlerts:
             seeing: Whether the cluster can be observed.
         """
         due_alerts = []
-        for j in judged:
+        for j in diagnosed:
             incident = j.incident
             verdict = j.diagnosis
             if incident.id in self._ended and not self._has_returned(incident, now):
@@ -108,11 +108,11 @@ class IncidentAlerts:
                 self._ended[incident.id] = None
             else:
                 self._register.record_alert(key, LastAlert(incident.component, verdict.severity, verdict.fault, wall))
-        return [*due_alerts, *self._end_merged(judged, wall), *self._end_earlier_alerts(now, wall, seeing)]
+        return [*due_alerts, *self._end_merged(diagnosed, wall), *self._end_earlier_alerts(now, wall, seeing)]
 
-    def _end_merged(self, judged: Sequence[JudgedIncident], wall: float) -> list[Alert]:
+    def _end_merged(self, diagnosed: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
         """End the alerts of incidents that turned out to be part of another one."""
-        merged = self._keys.keys() - {j.incident.id for j in judged} - self._ended.keys()
+        merged = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended.keys()
         self._ended.update(dict.fromkeys(merged))
         sent = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged))
         return [self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent if last]
@@ -160,7 +160,7 @@ class IncidentAlerts:
         text = "It has ended, at a time when no watch was running."
         return [self._build_end(key, last, text, wall) for key, last in earlier_alerts.items()]
 
-    def _build_alert(self, key: str, j: JudgedIncident, phase: Phase, wall: float, injected: Sequence[str]) -> Alert:
+    def _build_alert(self, key: str, j: DiagnosedIncident, phase: Phase, wall: float, injected: Sequence[str]) -> Alert:
         verdict = j.diagnosis
         component = j.incident.component or "the cluster"
         prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
@@ -183,7 +183,7 @@ def build_text(*lines: str, injected: Sequence[str] = ()) -> str:
     return clean_block("\n".join(line for line in (*lines, notice) if line), 4000)
 
 
-def _choose_phase(last_alert: LastAlert | None, j: JudgedIncident, now: float) -> Phase | None:
+def _choose_phase(last_alert: LastAlert | None, j: DiagnosedIncident, now: float) -> Phase | None:
     """Return the phase to report now, or None if there is nothing to report."""
     incident = j.incident
     verdict = j.diagnosis

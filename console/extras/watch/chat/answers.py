@@ -7,7 +7,7 @@ import re
 
 from console.model.cluster_level import describe_parts, list_open, list_reasons
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import judge_components
+from console.model.component_health import evaluate_components
 from console.model.diagnosis import Diagnosis, DiagnosisStatus
 from console.model.incident import Incident
 from console.model.listed_rows import FoundIn, SearchResult
@@ -64,7 +64,7 @@ async def describe_status(context: ChatContext, _: ChatRequest) -> str:
     view = context.session.view()
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"
-    stores, members = (judge_components(view.cluster, role) for role in (Role.STORE, Role.PD))
+    stores, members = (evaluate_components(view.cluster, role) for role in (Role.STORE, Role.PD))
     well = f"{sum(h.well for h in stores)} of {len(stores)} stores and {sum(h.well for h in members)} of {len(members)}"
     lines = [
         f"{view.project} ({view.mode.value}): {view.level.value}",

@@ -83,7 +83,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         raise NotImplementedError
 
     async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
-        """The server and Chaos Mesh judge the very object before anything is injected."""
+        """The server and Chaos Mesh evaluate the very object before anything is injected."""
         if self._is_limited(target) and order.duration_s > MAX_PD_S:
             raise PlatformError(
                 f"{order.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "

@@ -83,7 +83,7 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
     """Create an object. Raises PlatformError.
 
     Args:
-        dry: Only let the server, its webhooks and the rights judge it.
+        dry: Only let the server, its webhooks and the rights evaluate it.
     """
     asked = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
     try:

@@ -49,7 +49,7 @@ class ChaosController:
         self.is_down = False  # its webhook does not answer for new objects
 
     def check(self, value: dict[str, Any]) -> None:
-        """Judge a new object as the webhooks do. Raises ChaosRefusalError."""
+        """Evaluate a new object as the webhooks do. Raises ChaosRefusalError."""
         spec = value.get("spec") or {}
         action = spec.get("action")
         if spec.get("mode") not in ("one", "all", "fixed", "fixed-percent", "random-max-percent"):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.watch.alerts import courier as route_queue
 from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase, RouteError, resolve_address, should_send
 from console.extras.watch.alerts.courier import Courier
@@ -25,13 +25,13 @@ from console.model.vocabulary import Symptom
 from console.settings import AlertRoute
 
 
-def build_judged_incident(
+def build_diagnosed_incident(
     severity: str = "critical", fault: str = "kill", over: float | None = None, *, sure: bool = True
-) -> JudgedIncident:
+) -> DiagnosedIncident:
     finding = Finding(Vantage.PROBE, Symptom.REFUSED, "tikv1", 10.0, 10.2, "refused")
     incident = Incident("i1", 10.0, 10.2, (finding,), ("tikv1",), ended=over, sure=sure)
     said = Diagnosis(fault, "tikv1", 0.9, "tikv1 was killed.", (), "start it", severity=severity)
-    return JudgedIncident(incident, said)
+    return DiagnosedIncident(incident, said)
 
 
 def build_alert(
@@ -43,11 +43,11 @@ def build_alert(
 def test_an_incident_is_told_once_and_its_change_and_its_end() -> None:
     alerts = IncidentAlerts("lab")
     steps = [
-        (build_judged_incident(), 10.5, ["began"]),
-        (build_judged_incident(), 12.0, []),
-        (build_judged_incident(fault="partition"), 13.0, ["changed"]),
-        (build_judged_incident(fault="partition", over=20.0), 21.0, ["over"]),
-        (build_judged_incident(fault="partition", over=20.0), 22.0, []),
+        (build_diagnosed_incident(), 10.5, ["began"]),
+        (build_diagnosed_incident(), 12.0, []),
+        (build_diagnosed_incident(fault="partition"), 13.0, ["changed"]),
+        (build_diagnosed_incident(fault="partition", over=20.0), 21.0, ["over"]),
+        (build_diagnosed_incident(fault="partition", over=20.0), 22.0, []),
     ]
     assert [[a.phase.value for a in alerts.list_due_alerts([j], now, 0.0)] for j, now, _ in steps] == [
         s[2] for s in steps
@@ -57,20 +57,20 @@ def test_an_incident_is_told_once_and_its_change_and_its_end() -> None:
 @pytest.mark.parametrize(
     ("j", "now"),
     [
-        (build_judged_incident(sure=False), 100.0),
-        (build_judged_incident("info"), 100.0),
-        (build_judged_incident("warning"), 12.0),
-        (build_judged_incident(over=11.0), 100.0),
+        (build_diagnosed_incident(sure=False), 100.0),
+        (build_diagnosed_incident("info"), 100.0),
+        (build_diagnosed_incident("warning"), 12.0),
+        (build_diagnosed_incident(over=11.0), 100.0),
     ],
     ids=["flicker", "informative", "not yet", "over before anybody was told"],
 )
-def test_what_is_no_news_wakes_nobody(j: JudgedIncident, now: float) -> None:
+def test_what_is_no_news_wakes_nobody(j: DiagnosedIncident, now: float) -> None:
     assert IncidentAlerts("lab").list_due_alerts([j], now, 0.0) == []
 
 
 def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
-    alerts, first = IncidentAlerts("lab"), build_judged_incident(fault="partition")
-    other = replace(build_judged_incident(), incident=replace(first.incident, id="i2"))
+    alerts, first = IncidentAlerts("lab"), build_diagnosed_incident(fault="partition")
+    other = replace(build_diagnosed_incident(), incident=replace(first.incident, id="i2"))
     began, _ = alerts.list_due_alerts([first, other], 11.0, 0.0)
     (ended,) = alerts.list_due_alerts([other], 12.0, 0.0)
     assert (ended.key, ended.phase, ended.severity) == (began.key, Phase.OVER, "critical")
@@ -80,27 +80,27 @@ def test_the_alert_of_an_incident_that_merged_into_another_ends_once() -> None:
 
 def test_an_incident_without_an_open_alert_merges_in_silence() -> None:
     unsent, ended = IncidentAlerts("lab"), IncidentAlerts("lab")
-    unsent.list_due_alerts([build_judged_incident(sure=False)], 11.0, 0.0)
+    unsent.list_due_alerts([build_diagnosed_incident(sure=False)], 11.0, 0.0)
     for over in (None, 12.0):
-        ended.list_due_alerts([build_judged_incident(over=over)], 13.0, 0.0)
+        ended.list_due_alerts([build_diagnosed_incident(over=over)], 13.0, 0.0)
     assert unsent.list_due_alerts([], 14.0, 0.0) == ended.list_due_alerts([], 14.0, 0.0) == []
 
 
 @pytest.mark.parametrize("is_over", [False, True])
 def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) -> None:
-    judged = build_judged_incident()
-    judged = replace(judged, diagnosis=replace(judged.diagnosis, is_over=is_over))
-    (alert,) = IncidentAlerts("lab").list_due_alerts([judged], 11.0, 0.0)
+    diagnosed = build_diagnosed_incident()
+    diagnosed = replace(diagnosed, diagnosis=replace(diagnosed.diagnosis, is_over=is_over))
+    (alert,) = IncidentAlerts("lab").list_due_alerts([diagnosed], 11.0, 0.0)
     assert ("Do: start it" in alert.text) is not is_over
 
 
 def test_who_reads_it_is_told_that_a_fault_is_injected() -> None:
-    (told,) = IncidentAlerts("lab").list_due_alerts([build_judged_incident()], 11.0, 0.0, ["kill on tikv1"])
+    (told,) = IncidentAlerts("lab").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
     assert "Currently injected faults: kill on tikv1." in told.text
 
 
 def test_an_alert_names_its_cluster() -> None:
-    (alert,) = IncidentAlerts("tikvlab/1790000000").list_due_alerts([build_judged_incident()], 11.0, 0.0)
+    (alert,) = IncidentAlerts("tikvlab/1790000000").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
 
@@ -108,29 +108,29 @@ def test_a_watch_that_begins_again_goes_on_with_what_was_told(tmp_path: Path) ->
     """After a kill between beginning and end, the person on call gets one incident, and it is closed."""
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
-        [build_judged_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
-    assert second.list_due_alerts([build_judged_incident()], 11.0, time.time()) == []
-    (over,) = second.list_due_alerts([build_judged_incident(over=20.0)], 21.0, time.time())
+    assert second.list_due_alerts([build_diagnosed_incident()], 11.0, time.time()) == []
+    (over,) = second.list_due_alerts([build_diagnosed_incident(over=20.0)], 21.0, time.time())
     assert (over.key, over.phase) == (first.key, Phase.OVER)
 
 
 def test_the_same_trouble_anew_is_another_incident(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
-        [build_judged_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
     assert second.list_due_alerts([], -10.0, time.time()) == []
-    (anew,) = second.list_due_alerts([build_judged_incident()], 11.0, time.time())
+    (anew,) = second.list_due_alerts([build_diagnosed_incident()], 11.0, time.time())
     assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
 
 
 def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
-        [build_judged_incident()], 11.0, time.time()
+        [build_diagnosed_incident()], 11.0, time.time()
     )
     second = IncidentAlerts("two", AlertRegister(tmp_path, "lab"))
     assert second.list_due_alerts([], 100.0, time.time(), seeing=False) == []
@@ -142,12 +142,12 @@ def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_pa
 
 def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
     alerts = IncidentAlerts("lab")
-    told = [a.phase.value for a in alerts.list_due_alerts([build_judged_incident()], 11.0, 0.0)]
+    told = [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
     for now in range(20, 60, 4):  # the incident ends and returns at every other look
         over = float(now) if now % 8 else None
-        told += [a.phase.value for a in alerts.list_due_alerts([build_judged_incident(over=over)], now, 0.0)]
+        told += [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
     assert told == ["began", "over"]
-    assert [a.phase.value for n in (60, 95) for a in alerts.list_due_alerts([build_judged_incident()], n, 0.0)] == [
+    assert [a.phase.value for n in (60, 95) for a in alerts.list_due_alerts([build_diagnosed_incident()], n, 0.0)] == [
         "began"
     ]
 
@@ -163,7 +163,7 @@ async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
         severity = ("critical", "info", "warning")[n % 3]
         for look in range(12):
             over = 1.0 + n * 1440 + 100 if look > 9 else None
-            j = build_judged_incident(severity, sure=n % 2 == 0)
+            j = build_diagnosed_incident(severity, sure=n % 2 == 0)
             incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
             for alert in alerts.list_due_alerts([replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()):
                 courier.queue_alert(alert)

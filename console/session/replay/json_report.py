@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterable
 from statistics import median
 from typing import Any
 
-from console.diagnose.pipeline import JudgedIncident
+from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Workload
 from console.model.incident import Vantage
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
 from console.observe.record import FlightRecord
 from console.observe.record_truth import list_injections
-from console.reports.incident_report import judge_record
+from console.reports.incident_report import evaluate_record
 
 ALL_VANTAGES = tuple(Vantage)
 
@@ -28,14 +28,14 @@ def build_report(
     passed: Callable[[float], None] = lambda _: None,
 ) -> dict[str, Any]:
     """Return the JSON object of docs/flight-record.md, with times on the record's own clock."""
-    pipeline = judge_record(record, blind=blind, without=without, passed=passed)
-    incidents = [_build_incident(j) for j in pipeline.judged if not j.incident.flicker]
+    pipeline = evaluate_record(record, blind=blind, without=without, passed=passed)
+    incidents = [_build_incident(j) for j in pipeline.diagnosed if not j.incident.flicker]
     answer: dict[str, Any] = {
         "record": 1,
         "duration_s": round(record.duration, 3),
         "mode": "data-plane" if blind else "host-aware",
         "incidents": incidents,
-        "flickers": [_build_incident(j) for j in pipeline.judged if j.incident.flicker],
+        "flickers": [_build_incident(j) for j in pipeline.diagnosed if j.incident.flicker],
         "throughput": _summarize_throughput(pipeline.cluster.workload),
     }
     if record.bad_lines:
@@ -51,9 +51,9 @@ def build_report(
     return answer
 
 
-def _build_incident(judged: JudgedIncident) -> dict[str, Any]:
-    incident = judged.incident
-    d = judged.diagnosis
+def _build_incident(diagnosed: DiagnosedIncident) -> dict[str, Any]:
+    incident = diagnosed.incident
+    d = diagnosed.diagnosis
     return {
         "fault": d.fault,
         "component": d.component,
