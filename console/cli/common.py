@@ -351,7 +351,7 @@ async def run_session(options: Options, close_reason: str) -> AsyncIterator[Sess
 
 
 class Observer(Protocol):
-    """A session, or the glance of a short command."""
+    """A session, or the one-shot injector of a short command."""
 
     @property
     def cluster(self) -> Cluster: ...

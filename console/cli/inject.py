@@ -207,7 +207,7 @@ def inject(
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
         needs_session = options.sim or options.pd or options.blind or kind not in FAULTS or abort_if
-        answer = run_async((_inject_and_leave if needs_session else _inject_at_a_glance)(options, request, dry_run))
+        answer = run_async((_inject_and_leave if needs_session else _inject_without_session)(options, request, dry_run))
     if isinstance(answer, Preview):
         return _print_preview(answer, as_json)
     injected = _require_injected(answer)
@@ -311,23 +311,23 @@ async def _inject_and_leave(
         return await session.operations.inject(request)
 
 
-async def _inject_at_a_glance(
+async def _inject_without_session(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
     with pause_garbage_collection():
-        from console.session.glance import open_glance
+        from console.session.one_shot_injector import open_one_shot_injector
         from console.tikv.http_connections import load_http_client
 
         load_http_client()
     try:
-        async with open_glance(options) as glance:
+        async with open_one_shot_injector(options) as injector:
             if not dry_run:
-                glance.actor.prepare_injection(request.kind)
-            await _require_observed(glance)
+                injector.actor.prepare_injection(request.kind)
+            await _require_observed(injector)
             if dry_run:
-                await _wait_for_rates(glance, request.kind)
-                return await glance.preview(request)
-            return await glance.inject(request)
+                await _wait_for_rates(injector, request.kind)
+                return await injector.preview(request)
+            return await injector.inject(request)
     except OpenError as error:
         raise CommandError(str(error), error.code) from error
 

@@ -28,7 +28,7 @@ from .options import Options
 LOG = logging.getLogger(__name__)
 
 
-class Glance:
+class OneShotInjector:
     """A look at one lab that lasts for one request. Its faults are left to the watchdog."""
 
     has_instances = True
@@ -73,7 +73,7 @@ class Glance:
 
 
 @contextlib.asynccontextmanager
-async def open_glance(options: Options) -> AsyncIterator[Glance]:
+async def open_one_shot_injector(options: Options) -> AsyncIterator[OneShotInjector]:
     """Observe the lab that the options name, for one block. Raises OpenError."""
     clock = Clock()
     async with contextlib.AsyncExitStack() as stack:
@@ -82,11 +82,11 @@ async def open_glance(options: Options) -> AsyncIterator[Glance]:
         actor = await open_actor(options, lab, clock)
         stack.push_async_callback(actor.db.close)
         stack.push_async_callback(lab.close)
-        glance = Glance(actor, clock, options.settings.observe.poll)
-        stack.push_async_callback(glance.sources.close)
-        glance.sources.start()
+        injector = OneShotInjector(actor, clock, options.settings.observe.poll)
+        stack.push_async_callback(injector.sources.close)
+        injector.sources.start()
         await actor.refresh()
-        yield glance
+        yield injector
 
 
 async def _disconnect(lab: Lab) -> None:
