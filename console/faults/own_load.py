@@ -14,7 +14,7 @@ from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.storage.load_files import Beacon, LoadFault, LoadFiles
+from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 
 from .fault_catalogue import FAULTS
 from .kind import Check, FaultKind, NoEffectError, Order, TargetGoneError, Undo, find_lost_effect
@@ -26,18 +26,18 @@ OBEY_TIMEOUT_S = 30.0  # A second client is a new process, and the machine may b
 POLL_S = 0.1
 
 
-def read_own_load(lab: Lab) -> Beacon | None:
+def read_own_load(lab: Lab) -> Heartbeat | None:
     """Return the latest report of the load that any console of this data folder runs in the lab."""
-    return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_beacon()
+    return None if lab.folder is None else LoadFiles(lab.folder, lab.id).read_heartbeat()
 
 
 def find_own_load(lab: Lab) -> InstanceFacts | None:
     """Return the load as a target, while it sends requests. Whoever started it had the cluster's consent."""
-    beacon = read_own_load(lab)
-    if beacon is None or beacon.state.phase is not LoadPhase.RUNNING:
+    heartbeat = read_own_load(lab)
+    if heartbeat is None or heartbeat.state.phase is not LoadPhase.RUNNING:
         return None
     return InstanceFacts(
-        beacon.state.run, LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, lab.project, labels={ALLOW_LABEL: "true"}
+        heartbeat.state.run, LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, lab.project, labels={ALLOW_LABEL: "true"}
     )
 
 
@@ -128,10 +128,10 @@ def _open_files(lab: Lab, undo: OwnLoadUndo) -> LoadFiles:
 
 def _is_in_force(lab: Lab, undo: OwnLoadUndo) -> bool:
     """Return whether the load reports that it carries out this fault. Raises TargetGoneError."""
-    beacon = _open_files(lab, undo).read_beacon()
-    if beacon is None or beacon.state.run != undo["run"]:
+    heartbeat = _open_files(lab, undo).read_heartbeat()
+    if heartbeat is None or heartbeat.state.run != undo["run"]:
         raise TargetGoneError("the load has ended, and the fault with it")
-    return bool(beacon.fault == undo["id"])
+    return bool(heartbeat.fault == undo["id"])
 
 
 _SECOND_PROCESS = "a second process of the console's load, which uses at most one core"

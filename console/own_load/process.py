@@ -21,7 +21,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.storage import Database, StorageError, audit
 from console.storage.leases import identify_this_process
-from console.storage.load_files import Beacon, LoadFault, LoadFiles
+from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 
@@ -179,17 +179,17 @@ class OwnLoadProcess:
 
     def _confirm_fault(self, injection: str) -> None:
         self._fault = injection
-        self._write_beacon()
+        self._write_heartbeat()
 
     def _report(self, phase: LoadPhase, tick: LoadTick | None = None) -> None:
         self._state = replace(self._state, phase=phase, tick=tick, number=self._state.number + 1)
         if not self._order.is_second:
-            self._write_beacon()
+            self._write_heartbeat()
         self._tell(self._state)
 
-    def _write_beacon(self) -> None:
+    def _write_heartbeat(self) -> None:
         with contextlib.suppress(OSError):  # On a full disk the load goes on, and a fault on it is refused.
-            self._files.write_beacon(Beacon(self._process, self._state, self._fault))
+            self._files.write_heartbeat(Heartbeat(self._process, self._state, self._fault))
 
     def _note_trouble(self, text: str) -> None:
         _log.warning("load %s: %s", self._order.run, text)

@@ -71,8 +71,8 @@ class LoadController:
             return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
         if actor.disarmed:
             return CheckPreview(refusal=f"the console is disarmed: {actor.disarmed}")
-        if not self.is_running and (beacon := read_own_load(actor.lab)) is not None:
-            return CheckPreview(refusal=f"a load of another console runs already, as process {beacon.process.pid}")
+        if not self.is_running and (heartbeat := read_own_load(actor.lab)) is not None:
+            return CheckPreview(refusal=f"a load of another console runs already, as process {heartbeat.process.pid}")
         workload, rate, is_raw = self._complete(request)
         try:
             return await preview_load(actor.lab, await actor.lab.list_instances(), workload, rate, is_raw=is_raw)
@@ -145,11 +145,11 @@ class LoadController:
         assert actor is not None
         heard: OwnLoadState | None = None
         while True:
-            beacon = None if self.is_running or self._starting.locked() else read_own_load(actor.lab)
-            if beacon is not None and beacon.state != heard:
-                heard = beacon.state
+            heartbeat = None if self.is_running or self._starting.locked() else read_own_load(actor.lab)
+            if heartbeat is not None and heartbeat.state != heard:
+                heard = heartbeat.state
                 self._pass_on(heard)
-            elif beacon is None and heard is not None:
+            elif heartbeat is None and heard is not None:
                 if self.state == heard:
                     self._pass_on(replace(heard, phase=LoadPhase.ENDED, tick=None))
                 heard = None

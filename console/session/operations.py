@@ -386,9 +386,11 @@ class Operations:
             except LoadRefusedError as error:
                 return f"no load: {error}"
         if not load.is_running:
-            beacon = read_own_load(self.actor.lab)
+            heartbeat = read_own_load(self.actor.lab)
             return (
-                "no load runs" if beacon is None else f"the load is another console's, as process {beacon.process.pid}"
+                "no load runs"
+                if heartbeat is None
+                else f"the load is another console's, as process {heartbeat.process.pid}"
             )
         await self.actor.record_action("load", on=False)
         await load.stop()

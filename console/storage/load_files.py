@@ -1,7 +1,7 @@
 """The two files by which other processes hear the console's own load, and put a fault on it.
 
-The load writes its beacon at every report. A fault is a file that the load looks for, and the beacon confirms it. So
-any console, command or watchdog of the data folder can inject and revert it, and no signal is needed.
+The load writes its heartbeat at every report. A fault is a file that the load looks for, and the heartbeat confirms it.
+So any console, command or watchdog of the data folder can inject and revert it, and no signal is needed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MAX_FILE_BYTES = 20_000
 T = TypeVar("T")
 
 
-class Beacon(msgspec.Struct, frozen=True):
+class Heartbeat(msgspec.Struct, frozen=True):
     """The latest report of a load."""
 
     process: ProcessIdentity
@@ -44,17 +44,17 @@ class LoadFiles:
 
     def __init__(self, data_folder: Path, lab: str) -> None:
         name = hashlib.sha256(lab.encode(errors="replace")).hexdigest()[:16]
-        self._beacon = data_folder / LOAD_FOLDER / f"{name}.json"
+        self._heartbeat = data_folder / LOAD_FOLDER / f"{name}.json"
         self._fault = data_folder / LOAD_FOLDER / f"{name}.fault.json"
 
-    def read_beacon(self) -> Beacon | None:
-        """Return the beacon of a load whose process is alive."""
-        beacon = _read_file(self._beacon, Beacon)
-        return beacon if beacon is not None and beacon.process.alive else None
+    def read_heartbeat(self) -> Heartbeat | None:
+        """Return the heartbeat of a load whose process is alive."""
+        heartbeat = _read_file(self._heartbeat, Heartbeat)
+        return heartbeat if heartbeat is not None and heartbeat.process.alive else None
 
-    def write_beacon(self, beacon: Beacon) -> None:
-        """Replace the beacon."""
-        _write_file(self._beacon, beacon)
+    def write_heartbeat(self, heartbeat: Heartbeat) -> None:
+        """Replace the heartbeat."""
+        _write_file(self._heartbeat, heartbeat)
 
     def read_fault(self, run: str) -> LoadFault | None:
         """Return the fault that was put on this load."""
@@ -75,9 +75,9 @@ class LoadFiles:
         """Remove the files of a load that has ended."""
         if self.read_fault(run) is not None:
             self._fault.unlink(missing_ok=True)
-        beacon = _read_file(self._beacon, Beacon)
-        if beacon is not None and beacon.state.run == run:
-            self._beacon.unlink(missing_ok=True)
+        heartbeat = _read_file(self._heartbeat, Heartbeat)
+        if heartbeat is not None and heartbeat.state.run == run:
+            self._heartbeat.unlink(missing_ok=True)
 
 
 def _read_file(path: Path, kind: type[T]) -> T | None:
