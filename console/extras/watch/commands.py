@@ -140,7 +140,7 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
         try:
             await watch.run(host, port)
         except asyncio.CancelledError:
-            if not options.settings.alerts or not (unsent := watch.courier.tracker.list_unsent()):
+            if not options.settings.alerts or not (unsent := watch.router.tracker.list_unsent()):
                 raise
             last = f"{unsent[-1].title}: {unsent[-1].reason}"
             message = f"{pluralize(len(unsent), 'critical alert')} reached nobody; the last one: {last}"

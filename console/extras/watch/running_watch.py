@@ -18,10 +18,10 @@ from console.storage import StorageError
 from console.storage.watch_news import UnsentAlert, write_unsent_alerts
 
 from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
-from .alerts.courier import Courier
 from .alerts.other_causes import AuditAlerts, Escalation, TroubleAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
+from .alerts.router import AlertRouter
 from .chat.context import ChatAdvisorApi
 from .chats import ChatAdvisor, Chats
 from .endpoints import Endpoints, ForgedRequests, serve_status
@@ -65,7 +65,7 @@ class Watch:
         self._lab = lab
         self._newest_incident = ""
         self._shown_unsent: tuple[UnsentAlert, ...] = ()
-        self.courier = Courier(settings.alerts, outbox, register=self._register)
+        self.router = AlertRouter(settings.alerts, outbox, register=self._register)
         self._alerts = IncidentAlerts(f"{session.components.project}/{int(time.time())}", self._register)
         self._trouble_alerts = TroubleAlerts(session.components.project, self._register)
         db = session.components.db
@@ -79,7 +79,7 @@ class Watch:
             handlers = dict(chats.handlers)
             if self._settings.github.secret:
                 handlers["/github"] = (
-                    await build_webhook(self._settings.github, self._home, self.courier.queue_alert)
+                    await build_webhook(self._settings.github, self._home, self.router.queue_alert)
                 ).handle_request
             forged = ForgedRequests(self._home)
             self._session.start_task("forged requests", forged.run())
@@ -91,25 +91,25 @@ class Watch:
                 where = f"answered at {', '.join(handlers)}" if port is not None else "answered only with --port"
                 self._print_line(f"signed requests are {where}")
             await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # those of an earlier watch
-            self._session.start_task("alerts", self.courier.run())
+            self._session.start_task("alerts", self.router.run())
             self._start_escalation()
             self._start_schedule()
             try:
                 while True:
                     for alert in await self._list_due_alerts():
                         self._print_line(f"{time.strftime('%H:%M:%S')}  {alert.severity:<8}  {alert.title}")
-                        await asyncio.to_thread(self.courier.queue_alert, alert)
+                        await asyncio.to_thread(self.router.queue_alert, alert)
                     await self._report_unsent()
                     await asyncio.sleep(CHECK_PERIOD_S)
             finally:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(FINAL_DELIVERY_S):
-                        await self.courier.deliver_due()
+                        await self.router.deliver_due()
                 await self._report_unsent()
 
     async def _report_unsent(self) -> None:
         """Print which critical alerts reached nobody, and leave word for the consoles of this lab."""
-        unsent = self.courier.tracker.list_unsent(ongoing=True)
+        unsent = self.router.tracker.list_unsent(ongoing=True)
         if unsent == self._shown_unsent:
             return
         known = {u.at for u in self._shown_unsent}
@@ -124,7 +124,7 @@ class Watch:
         lag = LoopLag()
         self._session.sinks.add_sink(tally)
         self._session.start_task("loop lag", lag.run())
-        return MetricsCollector(self._session.view, lambda: self.courier.state, tally, lag, chats.usage_counts)
+        return MetricsCollector(self._session.view, lambda: self.router.state, tally, lag, chats.usage_counts)
 
     async def _list_due_alerts(self) -> list[Alert]:
         """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
@@ -184,8 +184,6 @@ class Watch:
             self._print_line(NO_ESCALATION)
             return
         routes = self._settings.alerts
-        courier = self.courier
-        work = Escalation(
-            db, tickets.lab, tickets.who, routes, courier, self._register, clock.wall, self._list_injected
-        )
+        router = self.router
+        work = Escalation(db, tickets.lab, tickets.who, routes, router, self._register, clock.wall, self._list_injected)
         self._session.start_task("escalation", work.run())

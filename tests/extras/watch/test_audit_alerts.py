@@ -1,10 +1,10 @@
 """Test what a watch reads from the audit log and writes to it, and the figures that follow."""
 
 from console.experiments.runs.handed_on import escalate_run
-from console.extras.watch.alerts.courier import Courier
 from console.extras.watch.alerts.other_causes import AuditAlerts
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
+from console.extras.watch.alerts.router import AlertRouter
 from console.extras.watch.endpoints import ForgedRequests
 from console.model.fault import Outcome
 from console.reports.kept_figures import load_period_figures
@@ -75,11 +75,11 @@ async def test_a_person_with_two_terminals_is_one(tmp_path, monkeypatch):
 async def test_no_route_waits_for_the_end_of_a_refusal(tmp_path):
     register, sent = AlertRegister(), []
     route = AlertRoute(name="team", to=f"file:{tmp_path}/alerts", severity="warning")
-    courier = Courier([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
+    router = AlertRouter([route], Outbox(tmp_path), lambda *given: sent.append(given), register)
     async with open_database(tmp_path) as db:
         alerts = AuditAlerts(db, "lab/1", "lab")
         await alerts.list_due_alerts()
         await audit.append(db, "bob", "refused", PRODUCTION)
-        courier.queue_alert(*await alerts.list_due_alerts())
-    await courier.deliver_due()
+        router.queue_alert(*await alerts.list_due_alerts())
+    await router.deliver_due()
     assert (len(sent), list(register)) == (1, [])

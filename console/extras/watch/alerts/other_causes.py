@@ -19,8 +19,8 @@ from console.storage.audit import AuditRow
 from console.storage.audit_rows import JOB_ACTION, parse_data
 
 from .alert import Alert, Phase, build_text, should_send
-from .courier import Courier
 from .register import AlertRegister
+from .router import AlertRouter
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 5.0
@@ -47,7 +47,7 @@ class Escalation:
         lab: str,
         who: str,
         routes: Sequence[AlertRoute],
-        courier: Courier,
+        router: AlertRouter,
         register: AlertRegister,
         wall: Callable[[], float],
         injected: Callable[[], Sequence[str]] = lambda: (),
@@ -56,7 +56,7 @@ class Escalation:
         self._lab = lab
         self._who = who
         self._routes = [r for r in routes if r.unacknowledged]
-        self._courier = courier
+        self._router = router
         self._register = register
         self._wall = wall
         self._injected = injected
@@ -94,7 +94,7 @@ class Escalation:
         text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._injected())
         alert = _build_alert(ticket, Phase.BEGAN, title, text, self._wall())
         if should_send(route, alert, datetime.now().astimezone()):
-            await asyncio.to_thread(self._courier.queue_for_route, route.name, alert)
+            await asyncio.to_thread(self._router.queue_for_route, route.name, alert)
             await tickets.record_escalation(self._db, self._who, ticket.id, route.name, route.unacknowledged)
 
     async def _end_alert(self, key: str) -> None:
@@ -104,7 +104,7 @@ class Escalation:
             return
         title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.component}"
         over = _build_alert(ticket, Phase.OVER, title, f"It is {ticket.state.value}.", self._wall(), key)
-        await asyncio.to_thread(self._courier.queue_alert, over)
+        await asyncio.to_thread(self._router.queue_alert, over)
 
 
 def _build_key(ticket: Ticket) -> str:

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.extras.watch.alerts import courier as route_queue
+from console.extras.watch.alerts import router as route_queue
 from console.extras.watch.alerts.alert import Alert, IncidentAlerts, Phase, RouteError, resolve_address, should_send
-from console.extras.watch.alerts.courier import Courier
 from console.extras.watch.alerts.delivery import DeliveryError
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
+from console.extras.watch.alerts.router import AlertRouter
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
@@ -158,7 +158,7 @@ async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
     register = AlertRegister()
     alerts, arrived = IncidentAlerts("lab", register), list[Alert]()
     routes = [AlertRoute("ops", "x", per_hour=1000), AlertRoute("team", "x", severity="warning", per_hour=1000)]
-    courier = Courier(routes, Outbox(tmp_path), lambda _, a: arrived.append(a), register)
+    router = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a), register)
     for n in range(60):
         severity = ("critical", "info", "warning")[n % 3]
         for look in range(12):
@@ -166,9 +166,9 @@ async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
             j = build_diagnosed_incident(severity, sure=n % 2 == 0)
             incident = replace(j.incident, id=f"i{n}", opened=n * 1440.0, ended=over)
             for alert in alerts.list_due_alerts([replace(j, incident=incident)], n * 1440 + look * 10.0, time.time()):
-                courier.queue_alert(alert)
-    while courier.outbox.list_alerts("ops") + courier.outbox.list_alerts("team"):
-        await courier.deliver_due()
+                router.queue_alert(alert)
+    while router.outbox.list_alerts("ops") + router.outbox.list_alerts("team"):
+        await router.deliver_due()
     # Ten critical incidents go to both routes, ten warnings to the team: a beginning and an end each.
     assert len(arrived) == (10 * 2 + 10) * 2
 
@@ -216,11 +216,11 @@ async def test_what_did_not_arrive_arrives_later_even_from_another_process(
         raise DeliveryError("nobody is there")
 
     routes = [AlertRoute("ops", "json://x")]
-    first = Courier(routes, Outbox(tmp_path), refuse_alert)
+    first = AlertRouter(routes, Outbox(tmp_path), refuse_alert)
     first.queue_alert(build_alert())
     await first.deliver_due()
     assert first.state == {"ops": "nobody is there"}
-    second = Courier(routes, Outbox(tmp_path), lambda _, a: arrived.append(a.phase.value))
+    second = AlertRouter(routes, Outbox(tmp_path), lambda _, a: arrived.append(a.phase.value))
     await second.deliver_due()
     await second.deliver_due()
     assert arrived == ["began"]
@@ -229,14 +229,14 @@ async def test_what_did_not_arrive_arrives_later_even_from_another_process(
 
 async def test_two_watches_of_one_folder_bring_nothing_twice(tmp_path: Path) -> None:
     outbox, sent = Outbox(tmp_path), list[Alert]()
-    courier = Courier([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
-    courier.queue_alert(build_alert())
+    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
+    router.queue_alert(build_alert())
     theirs = Outbox(tmp_path).lock_route("ops")
     assert theirs is not None
     with theirs:
-        await courier.deliver_due()
+        await router.deliver_due()
         assert sent == []
-    await courier.deliver_due()
+    await router.deliver_due()
     assert len(sent) == 1
 
 
@@ -249,10 +249,10 @@ async def test_a_route_that_hangs_holds_up_no_other(tmp_path: Path) -> None:
         else:
             arrived.release()
 
-    courier = Courier([AlertRoute("a", "hangs"), AlertRoute("b", "well")], Outbox(tmp_path), send_alert)
-    work = asyncio.create_task(courier.run())
+    router = AlertRouter([AlertRoute("a", "hangs"), AlertRoute("b", "well")], Outbox(tmp_path), send_alert)
+    work = asyncio.create_task(router.run())
     for n in range(2):
-        courier.queue_alert(build_alert(key=f"s/{n}"))
+        router.queue_alert(build_alert(key=f"s/{n}"))
         assert await asyncio.to_thread(arrived.acquire, timeout=30)
     go_on.set()
     work.cancel()
@@ -260,27 +260,27 @@ async def test_a_route_that_hangs_holds_up_no_other(tmp_path: Path) -> None:
 
 async def test_a_disk_that_takes_nothing_loses_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = list[Alert]()
-    courier = Courier([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, a: sent.append(a))
+    router = AlertRouter([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, a: sent.append(a))
 
     def raise_disk_full(*_: object) -> None:
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(os, "fsync", raise_disk_full)
-    courier.queue_alert(build_alert())
-    await courier.deliver_due()
-    await courier.deliver_due()
+    router.queue_alert(build_alert())
+    await router.deliver_due()
+    await router.deliver_due()
     assert [a.key for a in sent] == ["s/i1"]
 
 
 async def test_a_flood_is_held_back_and_said_and_every_end_is_told(tmp_path: Path) -> None:
     sent: list[Alert] = []
-    courier = Courier([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, a: sent.append(a))
+    router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, a: sent.append(a))
     for n in range(5):
-        courier.queue_alert(build_alert(key=f"s/{n}"))
+        router.queue_alert(build_alert(key=f"s/{n}"))
     for n in range(5):
-        courier.queue_alert(build_alert(Phase.OVER, key=f"s/{n}"))
+        router.queue_alert(build_alert(Phase.OVER, key=f"s/{n}"))
     for _ in range(6):
-        await courier.deliver_due()
+        await router.deliver_due()
     assert [(a.key, a.phase.value) for a in sent] == [
         ("s/0", "began"), ("s/1", "began"), ("s/0", "over"), ("s/1", "over"),
     ]  # fmt: skip
@@ -291,8 +291,8 @@ async def test_old_news_is_none(tmp_path: Path) -> None:
     outbox = Outbox(tmp_path)
     outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
     (tmp_path / "outbox" / "0-damaged.json").write_text("{")
-    courier = Courier([AlertRoute("ops", "x")], outbox, lambda _, __: pytest.fail("it is old"))
-    await courier.deliver_due()
+    router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, __: pytest.fail("it is old"))
+    await router.deliver_due()
     assert not list((tmp_path / "outbox").glob("*.json"))
 
 
@@ -304,20 +304,20 @@ async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, mon
         if to in refusing:
             raise DeliveryError(f"{to} is closed")
 
-    courier = Courier([AlertRoute("ann", "a"), AlertRoute("ben", "b")], Outbox(tmp_path), send_alert)
-    courier.queue_alert(build_alert())
-    courier.queue_alert(build_alert(key="s/i2"))
-    courier.queue_alert(build_alert(severity="warning", key="s/i3"))
-    assert courier.tracker.list_unsent() == (), "nothing was tried yet"
-    await courier.deliver_due()
-    assert [str(a) for a in courier.tracker.list_unsent()] == [
+    router = AlertRouter([AlertRoute("ann", "a"), AlertRoute("ben", "b")], Outbox(tmp_path), send_alert)
+    router.queue_alert(build_alert())
+    router.queue_alert(build_alert(key="s/i2"))
+    router.queue_alert(build_alert(severity="warning", key="s/i3"))
+    assert router.tracker.list_unsent() == (), "nothing was tried yet"
+    await router.deliver_due()
+    assert [str(a) for a in router.tracker.list_unsent()] == [
         "nobody was told of kill of tikv1: ann: a is closed; ben: b is closed"
     ] * 2
-    courier.queue_alert(build_alert(Phase.OVER, key="s/i2"))
-    assert len(courier.tracker.list_unsent(ongoing=True)) == 1
+    router.queue_alert(build_alert(Phase.OVER, key="s/i2"))
+    assert len(router.tracker.list_unsent(ongoing=True)) == 1
     refusing.clear()
-    await courier.deliver_due()
-    assert courier.tracker.list_unsent() == ()
+    await router.deliver_due()
+    assert router.tracker.list_unsent() == ()
 
 
 @pytest.mark.parametrize(
@@ -331,6 +331,6 @@ async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, mon
     ids=["none", "another component", "too many", "later, if nobody acknowledges it"],
 )
 def test_a_critical_alert_that_no_route_takes_is_known(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
-    courier = Courier(routes, Outbox(tmp_path), lambda *_: None)
-    courier.queue_alert(build_alert())
-    assert [a.reason for a in courier.tracker.list_unsent()] == ([reason] if reason else [])
+    router = AlertRouter(routes, Outbox(tmp_path), lambda *_: None)
+    router.queue_alert(build_alert())
+    assert [a.reason for a in router.tracker.list_unsent()] == ([reason] if reason else [])

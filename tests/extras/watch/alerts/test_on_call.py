@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from console.extras.watch.alerts.alert import Alert
-from console.extras.watch.alerts.courier import Courier
 from console.extras.watch.alerts.other_causes import Escalation
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
+from console.extras.watch.alerts.router import AlertRouter
 from console.model.ticket import TicketAct
 from console.settings import AlertRoute
 from console.storage import Database, tickets
@@ -49,15 +49,15 @@ class Duty:
         def record_alert(to: str, alert: Alert) -> None:
             self.told.append((to, alert.phase.value, alert.title))
 
-        self.courier = Courier(routes, Outbox(home), record_alert, register)
+        self.router = AlertRouter(routes, Outbox(home), record_alert, register)
         wall = lambda: self.now  # noqa: E731
-        self.escalation = Escalation(db, "lab", "watch", routes, self.courier, register, wall)
+        self.escalation = Escalation(db, "lab", "watch", routes, self.router, register, wall)
 
     async def escalate_at(self, minutes: float) -> list[tuple[str, str, str]]:
         self.now, self.told = INCIDENT_START + minutes * 60, []
         await self.escalation.escalate_due()
-        while self.courier.outbox.list_alerts("lead") + self.courier.outbox.list_alerts("manager"):
-            await self.courier.deliver_due()
+        while self.router.outbox.list_alerts("lead") + self.router.outbox.list_alerts("manager"):
+            await self.router.deliver_due()
         return self.told
 
 

@@ -180,7 +180,7 @@ class _RouteState:
     omitted: int = 0  # alerts over the limit since the last sent one
 
 
-class Courier:
+class AlertRouter:
     """Queues alerts for routes.
 
     `queue_alert` and `queue_for_route` write to disk and so block: call them in a thread.
