@@ -11,7 +11,7 @@ from console.model.crash import CRASH_SIGNALS, Crash, LastWords
 from console.model.fault import Injection
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
-from console.tikv.server_ends import ENDING_FAULTS, RUINING_FAULTS, list_wordless_ends
+from console.tikv.server_ends import DESTRUCTIVE_FAULTS, ENDING_FAULTS, list_wordless_ends
 
 from .symptoms import MOMENT_S, ORDERLY_ENDS
 
@@ -32,7 +32,7 @@ def list_ordered_ends(injection: Injection, since: float, until: float = math.in
     """Return the ends that an injection orders between two times; none if it leaves processes running."""
     if injection.kind == FaultWord.DISK_HANG:
         return [OrderedEnd(target.service, since, until, is_over_disk=True) for target in injection.targets]
-    if injection.kind in RUINING_FAULTS:
+    if injection.kind in DESTRUCTIVE_FAULTS:
         return [OrderedEnd(ALL_SERVERS, since, until)]
     if injection.kind not in ENDING_FAULTS:
         return []

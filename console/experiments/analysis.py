@@ -212,13 +212,13 @@ def _find_rejection(state: RunState, verdicts: Sequence[CriterionVerdict]) -> st
         return f"{failed[0].criterion} did not hold: {failed[0].actual}"
     if state.deviated:
         return f"the hypothesis did not hold after the method: {state.deviated}"
-    if state.began is not None and not state.steady_after and not state.has_ruined_lab:
+    if state.began is not None and not state.steady_after and not state.has_destroyed_lab:
         return f"no steady state after the revert: {'; '.join(state.unsteady_after)}"
     return ""
 
 
 def _describe_confirmation(state: RunState) -> str:
-    if state.has_ruined_lab:
+    if state.has_destroyed_lab:
         return "every criterion held; the revert was a fresh lab, so no recovery was measured"
     if state.began is not None:
         return "every criterion held, and the system came back to its steady state"

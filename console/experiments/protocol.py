@@ -78,12 +78,12 @@ class Execution:
         if state.check is not None and state.experiment.stale_reads:
             self._context.set_stale_reads(False)
         has_reverted = await self._revert()
-        if completed and not state.has_ruined_lab:
+        if completed and not state.has_destroyed_lab:
             await self._file.evaluate_after()
         await self._rollbacks.play_all()
         if has_reverted:
             self._add_mark("put back", state.rollback.value)
-        if completed and state.began is not None and not state.has_ruined_lab:
+        if completed and state.began is not None and not state.has_destroyed_lab:
             await self._recover()
         if completed and state.check is not None:  # otherwise it ends with the session
             await self._stop_check(state.check)

@@ -259,7 +259,7 @@ class RunState:
         return [end._replace(revert_began=self.revert_began) for end in ordered]
 
     @property
-    def has_ruined_lab(self) -> bool:
+    def has_destroyed_lab(self) -> bool:
         """Whether the revert of this run is a fresh lab, which shows nothing of the run's cluster any more."""
         return any(FAULTS[injection.kind].destroys_data for injection in self.injections)
 

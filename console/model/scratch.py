@@ -1,4 +1,4 @@
-"""The description of a scratch lab: a cluster that the console makes for itself, and that may be ruined."""
+"""The description of a scratch lab: a cluster that the console makes for itself, and that may be destroyed."""
 
 from __future__ import annotations
 

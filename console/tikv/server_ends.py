@@ -16,7 +16,11 @@ ENDING_FAULTS = (
     *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART, FaultWord.LONG_ABSENCE),
     *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
 )
-RUINING_FAULTS = (FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE)  # a fresh lab reverts them
+DESTRUCTIVE_FAULTS = (
+    FaultWord.LYING_DISK,
+    FaultWord.SNAPSHOTS_FULL,
+    FaultWord.DAMAGED_FILE,
+)  # a fresh lab reverts them
 
 
 def is_silent_end(finding: Finding) -> bool:
@@ -42,7 +46,7 @@ def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> li
 
 def is_ending_fault(kind: str) -> bool:
     """Return whether a kind of fault ends processes."""
-    return kind in (*ENDING_FAULTS, *RUINING_FAULTS)
+    return kind in (*ENDING_FAULTS, *DESTRUCTIVE_FAULTS)
 
 
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:

@@ -12,8 +12,8 @@ import pytest
 from console.faults.kind import Order
 from console.faults.platform import load_platform
 from console.faults.scratch import lifecycle
-from console.faults.scratch.evidence import read_ruined_logs
-from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.evidence import read_destroyed_logs
+from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import read_record
 from console.model.scratch import ScratchSpec
 from console.session import scratch_labs
@@ -59,7 +59,7 @@ async def test_a_store_is_ruined_in_each_way_and_nothing_remains(image: str, mon
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
         volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
-        for kind in RUINING_KINDS:
+        for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
             undo = await kind.plan(lab, store, Order("test", {"seconds": 0.1, "table": 0}, 60))
             await kind.apply(lab, undo)
@@ -67,7 +67,7 @@ async def test_a_store_is_ruined_in_each_way_and_nothing_remains(image: str, mon
         assert "64 bytes of raft-engine/1.raftlog" in effect
         await kind.revert(lab, undo)
         fresh = read_record(record.name)
-        assert "the log is damaged" in read_ruined_logs(fresh)["tikv0"]
+        assert "the log is damaged" in read_destroyed_logs(fresh)["tikv0"]
         assert {c.id for c in await lab.list_instances()} == set(fresh.instances) - set(record.instances)
     finally:
         await lab.disconnect()

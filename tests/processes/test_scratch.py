@@ -20,8 +20,8 @@ import pytest
 
 from console.cli.main import run
 from console.faults.scratch import lifecycle
-from console.faults.scratch.evidence import get_evidence_folder, read_ruined_logs
-from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.evidence import get_evidence_folder, read_destroyed_logs
+from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import (
     ScratchRecord,
@@ -267,7 +267,7 @@ async def test_each_ruin_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) 
         await inject(session, "damaged-file", "tikv1")
         assert await session.wait_until(lambda: bool(session.view().cluster.crashes), 60)
         await revert(session)
-        assert "the log is damaged" in read_ruined_logs(read_record(record.name))["tikv1"]
+        assert "the log is damaged" in read_destroyed_logs(read_record(record.name))["tikv1"]
         saved = (get_evidence_folder(record.name, 2) / "lab.txt").read_text()
         assert saved.startswith(f"chaos-console up --scratch --programs {programs} --stores 3")
 
@@ -296,5 +296,5 @@ async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(progra
 async def test_no_other_cluster_can_be_ruined(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
-        for kind in RUINING_KINDS:
+        for kind in DESTRUCTIVE_KINDS:
             assert "only in a scratch lab" in await refuse(session, kind.spec.kind, "tikv0")

@@ -31,7 +31,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
-from console.faults.scratch.evidence import format_place, read_ruined_logs
+from console.faults.scratch.evidence import format_place, read_destroyed_logs
 from console.faults.scratch.record import ScratchRecord
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
@@ -349,7 +349,7 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
     scratch = await _find_scratch(session)
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
         # The servers that run now are those of the fresh lab.
-        evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_ruined_logs, scratch)})
+        evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_destroyed_logs, scratch)})
     document = remove_inline_secrets(run.experiment.raw)
     if scratch is not None:  # Whoever gets the archive has no such lab, so its file describes one.
         document = add_lab(document, scratch.spec)

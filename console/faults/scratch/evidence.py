@@ -27,7 +27,7 @@ def get_evidence_folder(name: str, generation: int) -> Path:
     return get_state_dir().absolute() / EVIDENCE_FOLDER / f"{name}-{generation}"
 
 
-def read_ruined_logs(record: ScratchRecord) -> dict[str, str]:
+def read_destroyed_logs(record: ScratchRecord) -> dict[str, str]:
     """Return the saved ends of the logs of the lab that this one has replaced, by server. It blocks."""
     logs = {}
     for path in sorted(get_evidence_folder(record.name, record.generation - 1).glob("*.log")):

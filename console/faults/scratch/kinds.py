@@ -57,15 +57,15 @@ if [ -e snap/trial ] && [ ! -s snap/trial ]; then echo 'its folder of snapshots 
 rm -f snap/trial"""
 
 
-class RuinUndo(MarkedUndo):
-    """The plan of a fault that ruins a scratch lab."""
+class DestructiveUndo(MarkedUndo):
+    """The plan of a fault that destroys a scratch lab."""
 
     lab: str  # its name
     generation: int  # of the lab that the fault has met
     params: dict[str, float]
 
 
-class RuiningKind(FaultKind[Lab, RuinUndo]):
+class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
     """The base of these kinds. It has been reverted when a later generation of its lab is ready."""
 
     interruptible: ClassVar[bool] = True
@@ -73,7 +73,7 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
     extra_revert_s: ClassVar[float] = READY_TIMEOUT_S
 
     @abstractmethod
-    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+    async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         """Carry the fault out. Raises PlatformError, OSError."""
 
     async def check_availability(self, lab: Lab) -> Availability:
@@ -81,7 +81,7 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
             return Availability(False, NEEDS_SCRATCH, SCRATCH_REMEDY)
         return Availability(True)
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuinUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> DestructiveUndo:
         record = await lab.find_scratch()
         if record is None:
             raise PlatformError(NEEDS_SCRATCH)
@@ -101,21 +101,21 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
             "params": dict(order.params),
         }
 
-    async def apply(self, lab: Lab, undo: RuinUndo) -> None:
+    async def apply(self, lab: Lab, undo: DestructiveUndo) -> None:
         try:
-            await self.ruin_store(lab, undo)
+            await self.damage_store(lab, undo)
         except OSError as error:
             raise PlatformError(str(error)) from error
 
-    async def check_effect(self, lab: Lab, undo: RuinUndo) -> str:
+    async def check_effect(self, lab: Lab, undo: DestructiveUndo) -> str:
         if note := await _run_script(lab, undo, '[ ! -f "$note" ] || cat "$note"'):
             return f"{undo['service']}: {note}"
         raise NoEffectError(f"the files of {undo['service']} are as they were")
 
-    async def find_end(self, lab: Lab, undo: RuinUndo) -> str:
+    async def find_end(self, lab: Lab, undo: DestructiveUndo) -> str:
         return "" if _require_record(undo).generation == undo["generation"] else "the lab was made anew"
 
-    async def revert(self, lab: Lab, undo: RuinUndo) -> None:
+    async def revert(self, lab: Lab, undo: DestructiveUndo) -> None:
         if _is_renewed(_require_record(undo), undo):
             return
         try:
@@ -125,8 +125,8 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
             raise PlatformError(f"the lab could not be made anew: {error}") from error
         lab.forget_answers()
 
-    async def _renew_lab(self, record: ScratchRecord, undo: RuinUndo) -> None:
-        """Several faults may have ruined one generation, and an earlier revert may have died halfway."""
+    async def _renew_lab(self, record: ScratchRecord, undo: DestructiveUndo) -> None:
+        """Several faults may have destroyed one generation, and an earlier revert may have died halfway."""
         if record.generation == undo["generation"]:
             await save_evidence(record)
         if record.is_ending:
@@ -134,7 +134,7 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
         if not _is_renewed(record, undo):
             await build_lab(record)
 
-    async def verify(self, lab: Lab, undo: RuinUndo) -> list[Check]:
+    async def verify(self, lab: Lab, undo: DestructiveUndo) -> list[Check]:
         record = _require_record(undo)
         if not _is_renewed(record, undo):
             return [Check(False, "the lab has not been made anew", final=False)]
@@ -144,18 +144,18 @@ class RuiningKind(FaultKind[Lab, RuinUndo]):
         fresh = Check(True, f"the lab is a fresh one, without the data of the old; {_describe_evidence(undo)}")
         return [fresh, *await check_running(lab, build_undo(servers[undo["service"]]))]
 
-    def describe_revert(self, undo: RuinUndo) -> str:
+    def describe_revert(self, undo: DestructiveUndo) -> str:
         return "ALL DATA IS LOST: logs and settings are saved, and then a fresh lab replaces this one"
 
 
-class LyingDisk(RuiningKind):
+class LyingDisk(DestructiveFault):
     """A loss of power under a disk that has acknowledged syncs which it had not carried out."""
 
     spec = FAULTS[FaultWord.LYING_DISK].done_by(
         "a copy of the frozen store's folder; later SIGKILL, the copy in place of the folder, and a start"
     )
 
-    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+    async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         seconds = undo["params"]["seconds"]
         # The targets of one request lose their power together, however long each copy has taken.
         power_loss_at = read_loop_time() + seconds
@@ -166,7 +166,7 @@ class LyingDisk(RuiningKind):
         note = quote(f"it was killed and started, with its data set back by {seconds:g} s")
         await finish_despite_cancel(_change_while_down(lab, undo, f'{restore}; echo {note} >"$note"'))
 
-    async def _copy_data(self, lab: Lab, undo: RuinUndo) -> None:
+    async def _copy_data(self, lab: Lab, undo: DestructiveUndo) -> None:
         control = lab.find_control(undo["container"])
         async with _keep_generation(undo):
             await control.pause(undo["container"])
@@ -176,7 +176,7 @@ class LyingDisk(RuiningKind):
                 await control.unpause(undo["container"])
 
 
-class FullSnapshots(RuiningKind):
+class FullSnapshots(DestructiveFault):
     """A folder of snapshots on a file system that is full, while the rest of the store has room."""
 
     spec = FAULTS[FaultWord.SNAPSHOTS_FULL].done_by("its folder `snap` becomes a link to a full tmpfs of 4 kB")
@@ -185,57 +185,57 @@ class FullSnapshots(RuiningKind):
         record = await lab.find_scratch()
         return await (get_host(record).check_full_folder() if record else super().check_availability(lab))
 
-    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+    async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         await finish_despite_cancel(self._replace_folder(lab, undo))
 
-    async def _replace_folder(self, lab: Lab, undo: RuinUndo) -> None:
+    async def _replace_folder(self, lab: Lab, undo: DestructiveUndo) -> None:
         async with _keep_generation(undo) as record:
             full = await get_host(record).provide_full_folder(record, undo["service"])
             await _run_script(lab, undo, f"rm -rf snap; ln -sn {quote(full)} snap")
 
-    async def check_effect(self, lab: Lab, undo: RuinUndo) -> str:
+    async def check_effect(self, lab: Lab, undo: DestructiveUndo) -> str:
         if found := await _run_script(lab, undo, _TRY_SNAPSHOT):
             return f"{undo['service']}: {found}"
         raise NoEffectError(f"the folder of snapshots of {undo['service']} is not full")
 
 
-class DamagedFile(RuiningKind):
+class DamagedFile(DestructiveFault):
     """Bytes of a store's file that have changed while it was down."""
 
     spec = FAULTS[FaultWord.DAMAGED_FILE].done_by(f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuinUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> DestructiveUndo:
         undo = await super().plan(lab, target, order)
         if not await _run_script(lab, undo, self._choose_search(undo)):
             lacking = "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
             raise PlatformError(f"{target.service} has no {lacking}")
         return undo
 
-    async def ruin_store(self, lab: Lab, undo: RuinUndo) -> None:
+    async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         script = f"file=$({self._choose_search(undo)})\n{_DAMAGE_FILE}"
         await finish_despite_cancel(_change_while_down(lab, undo, script))
 
-    def _choose_search(self, undo: RuinUndo) -> str:
+    def _choose_search(self, undo: DestructiveUndo) -> str:
         return _FIND_TABLE if undo["params"]["table"] else _FIND_RAFT_LOG
 
 
-def _require_record(undo: RuinUndo) -> ScratchRecord:
+def _require_record(undo: DestructiveUndo) -> ScratchRecord:
     record = read_record(undo["lab"])
     if record is None:
         raise TargetGoneError("the scratch lab was removed, and the fault with it")
     return record
 
 
-def _is_renewed(record: ScratchRecord, undo: RuinUndo) -> bool:
+def _is_renewed(record: ScratchRecord, undo: DestructiveUndo) -> bool:
     return record.generation != undo["generation"] and record.is_ready
 
 
-def _describe_evidence(undo: RuinUndo) -> str:
+def _describe_evidence(undo: DestructiveUndo) -> str:
     return f"logs and settings are in {get_evidence_folder(undo['lab'], undo['generation'])}"
 
 
 @contextlib.asynccontextmanager
-async def _keep_generation(undo: RuinUndo) -> AsyncIterator[ScratchRecord]:
+async def _keep_generation(undo: DestructiveUndo) -> AsyncIterator[ScratchRecord]:
     """Keep a step of a fault away from a fresh lab, which a revert in another process may make at any time."""
     async with lock_lab(undo["lab"], is_shared=True) as record:
         if record is None or record.generation != undo["generation"]:
@@ -243,12 +243,12 @@ async def _keep_generation(undo: RuinUndo) -> AsyncIterator[ScratchRecord]:
         yield record
 
 
-async def _run_script(lab: Lab, undo: RuinUndo, script: str) -> str:
+async def _run_script(lab: Lab, undo: DestructiveUndo, script: str) -> str:
     record = _require_record(undo)
     return (await get_host(record).run_script(lab, record, undo["service"], _SCRIPT_START + script)).strip()
 
 
-async def _change_while_down(lab: Lab, undo: RuinUndo, script: str) -> None:
+async def _change_while_down(lab: Lab, undo: DestructiveUndo, script: str) -> None:
     control = lab.find_control(undo["container"])
     async with _keep_generation(undo):
         await control.kill(undo["container"])
@@ -256,4 +256,4 @@ async def _change_while_down(lab: Lab, undo: RuinUndo, script: str) -> None:
         await control.start(undo["container"])
 
 
-RUINING_KINDS: tuple[FaultKind[Any, Any], ...] = (LyingDisk(), FullSnapshots(), DamagedFile())
+DESTRUCTIVE_KINDS: tuple[FaultKind[Any, Any], ...] = (LyingDisk(), FullSnapshots(), DamagedFile())

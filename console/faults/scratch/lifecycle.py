@@ -1,4 +1,4 @@
-"""The life of a scratch lab: it is made, made anew after a fault has ruined it, and removed."""
+"""The life of a scratch lab: it is made, made anew after a fault has destroyed it, and removed."""
 
 from __future__ import annotations
 

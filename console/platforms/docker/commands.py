@@ -48,7 +48,7 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
 @click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb: TiDB in place of go-ycsb.")
 @click.option("--timeout", type=Seconds(10, 1800), default=240.0, help="Seconds to wait without progress.")
-@click.option("--scratch", is_flag=True, help="Start a lab that may be ruined; the options below describe it.")
+@click.option("--scratch", is_flag=True, help="Start a lab that may be destroyed; the options below describe it.")
 @click.option("--stores", type=int, metavar="N", help=f"The number of its stores; {DEFAULT_STORES} by default.")
 @click.option("--version", metavar="V", default="", help="Its version of PD and TiKV.")
 @click.option("--set", "settings", multiple=True, metavar=SETTING_FORM, help="A setting of all stores, or of SERVER.")

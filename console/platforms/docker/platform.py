@@ -11,7 +11,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
 from console.faults.process import build_process_kinds
-from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
 
@@ -54,7 +54,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     DiskHang(),
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
-    *RUINING_KINDS,
+    *DESTRUCTIVE_KINDS,
     ContainerScaleOut(),
     *WORKLOAD_KINDS,
     *DATA_KINDS,

@@ -14,7 +14,7 @@ from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
 from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
-from console.faults.scratch.kinds import NEEDS_SCRATCH, RUINING_KINDS
+from console.faults.scratch.kinds import DESTRUCTIVE_KINDS, NEEDS_SCRATCH
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
@@ -67,7 +67,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CLIENT_PAUSED: NEEDS_OWN_LOAD,
     FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
-    **{kind.spec.kind: f"{NEEDS_SCRATCH}; it makes none on Kubernetes" for kind in RUINING_KINDS},
+    **{kind.spec.kind: f"{NEEDS_SCRATCH}; it makes none on Kubernetes" for kind in DESTRUCTIVE_KINDS},
     FaultWord.SCALE_OUT: "Chaos Mesh adds no pod, and the number of stores is TiDB Operator's to change",
     FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",
     FaultWord.ROLLING_RESTART: "the console does not do it to pods; use restart on one after another",

@@ -15,7 +15,7 @@ from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
 from console.faults.platform import DoctorCheck, Platform, WantedLab
 from console.faults.process import SignalPlan, SignalUndo
-from console.faults.scratch.kinds import RUINING_KINDS
+from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
@@ -130,7 +130,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     *_HOST_KINDS,
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
-    *RUINING_KINDS,
+    *DESTRUCTIVE_KINDS,
     ProcessScaleOut(),
 )
 

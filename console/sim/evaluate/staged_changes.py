@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from console.sim.physics import ruin
+from console.sim.physics import destructive_faults
 from console.sim.physics.client.other_clients import ForeignLoad
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import GIB
@@ -282,15 +282,15 @@ def _add_load(world: World, load: ForeignLoad) -> Undo:
 
 def lose_synced_writes(world: World, targets: Sequence[SimContainer], severity: float) -> Undo:
     """Cut the power of stores whose disks lie about the last seconds."""
-    end = ruin.lose_synced_writes(world, _find_stores(world, targets), 5.0 if severity >= 1 else 1.0)
+    end = destructive_faults.lose_synced_writes(world, _find_stores(world, targets), 5.0 if severity >= 1 else 1.0)
     return combine_undos([end, *(build_start(world, target) for target in targets)])
 
 
-def build_ruin_act(ruin_store: Callable[[World, StoreNode], Undo]) -> Act:
+def build_destructive_act(damage_store: Callable[[World, StoreNode], Undo]) -> Act:
     """Return an act that does this to each store."""
 
     def act(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-        ends = [ruin_store(world, store) for store in _find_stores(world, targets)]
+        ends = [damage_store(world, store) for store in _find_stores(world, targets)]
         return combine_undos([*ends, *(build_start(world, target) for target in targets)])
 
     return act

@@ -13,11 +13,11 @@ from random import Random
 
 from console.model.component import natural_sort_key
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
+from console.sim.physics.destructive_faults import damage_raft_log, fill_snapshot_folder
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
-from console.sim.physics.ruin import damage_raft_log, fill_snapshot_folder
 from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 
@@ -27,8 +27,8 @@ from .staged_changes import (
     UnstageableError,
     add_moderate_load,
     add_placement_conflict,
+    build_destructive_act,
     build_load_act,
-    build_ruin_act,
     build_shuffle_act,
     build_start,
     combine_undos,
@@ -313,8 +313,8 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect
     FaultWord.CORRUPT_RECORD: do_nothing,  # only its writer reads it
     FaultWord.LYING_DISK: lose_synced_writes,
-    FaultWord.SNAPSHOTS_FULL: build_ruin_act(fill_snapshot_folder),
-    FaultWord.DAMAGED_FILE: build_ruin_act(damage_raft_log),
+    FaultWord.SNAPSHOTS_FULL: build_destructive_act(fill_snapshot_folder),
+    FaultWord.DAMAGED_FILE: build_destructive_act(damage_raft_log),
     FaultWord.CLOCK_SKEW: skew_clock,
     FaultWord.OVERLOAD: build_load_act(128, hot=False),
     FaultWord.HOT_KEYS: build_load_act(64, hot=True),
