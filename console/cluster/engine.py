@@ -12,7 +12,7 @@ from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
-from console.model.crash import Crash, LastWords
+from console.model.crash import Crash, CrashLog
 from console.model.finite_number import read_finite
 from console.model.observation import Observation, read_network_event
 from console.model.own_load import is_load_run
@@ -183,7 +183,7 @@ def _fold_network_event(cluster: Cluster, t: float, action: str, container_id: s
     return replace(cluster, instances={**cluster.instances, instance.service: instance})
 
 
-def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
+def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `last-words`: a crash or a shutdown. It belongs to the latest end of its server before it was `noticed`."""
     data = read_mapping(obs.data)
     instance = cluster.instances.get(str(data.get("service")))
@@ -194,7 +194,7 @@ def fold_last_words(cluster: Cluster, obs: Observation) -> Cluster:
         instance = replace(instance, shut_down_at=ended_at)
         return replace(cluster, instances={**cluster.instances, instance.service: instance})
     try:
-        crash = Crash(instance.service, ended_at, msgspec.convert(data, LastWords))
+        crash = Crash(instance.service, ended_at, msgspec.convert(data, CrashLog))
     except msgspec.ValidationError:
         return cluster
     return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))

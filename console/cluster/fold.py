@@ -20,7 +20,7 @@ from console.model.cluster import (
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import is_stranger
 from console.model.consistency import CheckState, Verdict
-from console.model.crash import LAST_WORDS_KIND
+from console.model.crash import CRASH_LOG_KIND
 from console.model.finite_number import read_finite
 from console.model.observation import (
     CHECK,
@@ -157,7 +157,7 @@ _FOLDERS_OF_PLATFORMS: dict[str, _Folder] = {
     "event": engine.fold_event,
     "containers": engine.fold_instances,
     "stats/": engine.fold_stats,
-    LAST_WORDS_KIND: engine.fold_last_words,
+    CRASH_LOG_KIND: engine.fold_crash_log,
     FORGOTTEN_KIND: engine.fold_forgotten,
     NOTES_KIND: engine.fold_notes,
 }

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from console.model.cluster import Cluster
-from console.model.crash import CRASH_SIGNALS, Crash, LastWords
+from console.model.crash import CRASH_SIGNALS, Crash, CrashLog
 from console.model.fault import Injection
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
@@ -49,7 +49,7 @@ def list_crashes(
 ) -> tuple[Crash, ...]:
     """Return the crashes from `since` on, oldest first.
 
-    Last words tell a crash, except those of a store that gives up a disk which a fault has hung. No fault orders a
+    A crash log shows a crash, except that of a store that gives up a disk which a fault has hung. No fault orders a
     signal such as SIGSEGV.
 
     Args:
@@ -62,7 +62,7 @@ def list_crashes(
         if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
             continue
         if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered, cluster):
-            crashes.append(Crash(component, t, LastWords(_describe_wordless_end(end))))
+            crashes.append(Crash(component, t, CrashLog(_describe_wordless_end(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
@@ -90,7 +90,7 @@ def _describe_wordless_end(end: Finding) -> str:
 
 
 def list_incident_crashes(incident: Incident, cluster: Cluster) -> list[Crash]:
-    """Return the crashes with last words that belong to an incident."""
+    """Return the crashes with a crash log that belong to an incident."""
     crashes = []
     for finding in incident.findings:
         if finding.symptom is Symptom.CRASHED:

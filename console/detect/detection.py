@@ -13,7 +13,7 @@ from typing import Any
 
 from console.cluster import fold
 from console.model.cluster import Cluster
-from console.model.crash import LAST_WORDS_KIND
+from console.model.crash import CRASH_LOG_KIND
 from console.model.incident import Finding, Incident
 from console.model.observation import CONSOLE, FORGOTTEN_KIND, LAB, PLATFORM_SOURCES, YCSB, Observation, is_urgent
 from console.tikv.address import get_host, is_ip_address
@@ -56,7 +56,7 @@ def reduce_to_data_plane(obs: Observation) -> Observation | None:
     """
     if obs.src == LAB:
         return None
-    if obs.src not in PLATFORM_SOURCES or obs.kind in (LAST_WORDS_KIND, FORGOTTEN_KIND):  # neither tells of a command
+    if obs.src not in PLATFORM_SOURCES or obs.kind in (CRASH_LOG_KIND, FORGOTTEN_KIND):  # neither tells of a command
         return obs
     if obs.kind == "event":
         return _reduce_event(obs)
@@ -146,7 +146,7 @@ class Detection:
         self._fold_observation(seen)
         if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
             self._ledger.clear_component(obs.data)
-        if obs.kind in ("event", LAST_WORDS_KIND):  # a death is evaluated at once in a cluster of any size
+        if obs.kind in ("event", CRASH_LOG_KIND):  # a death is evaluated at once in a cluster of any size
             self._last_full_run_t = -math.inf
         self._has_news = self._has_news or is_urgent(obs)
         self._has_store_news = self._has_store_news or _is_store_news(obs)

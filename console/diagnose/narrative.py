@@ -189,11 +189,11 @@ def _build_words(names: list[str], incident: Incident, cluster: Cluster, known_s
         "was": "was" if len(names) == 1 else "were",
         "age": duration,
         "lasted": duration,
-        "last_words": _quote_last_words(names[0], incident),
+        "crash_log": _quote_crash_log(names[0], incident),
     }
 
 
-def _quote_last_words(name: str, incident: Incident) -> str:
+def _quote_crash_log(name: str, incident: Incident) -> str:
     words = (f.other for f in incident.findings if f.symptom is Symptom.CRASHED and f.component == name)
     return next(words, "").rstrip(".")
 
@@ -215,7 +215,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
             f
             for f in list_findings(incident, name)
             if f.symptom not in _TOLD_APART
-            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{last_words}" in headline)
+            and not (f.symptom is Symptom.CRASHED and name == names[0] and "{crash_log}" in headline)
             and not (is_silent_end(f) and SILENT_END in headline)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
         ]

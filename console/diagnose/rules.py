@@ -37,7 +37,7 @@ MAX_UNSURE_CONFIDENCE = 0.5  # limit for a brief symptom that one vantage point 
 # Limits by the number of vantage points with a sufficient finding (docs/evaluation.md, "Confidence").
 _LIMIT_BY_VANTAGES = (0.5, 0.8, 0.95, 0.99)
 UNKNOWN_SCORE = 1.0  # an explanation needs a higher score to be named
-SILENT_CRASH_SCORE = -1.0  # beside a kill, which has 0: most crashes leave last words, and no kill does
+SILENT_CRASH_SCORE = -1.0  # beside a kill, which has 0: most crashes leave a crash log, and no kill does
 MAX_LOOKALIKE_LEAD = 1.0  # one weak clue: the lead of a fault over another that no present signal tells from it
 MAX_HYPOTHESES = 4
 MAX_LINES = 6

@@ -210,7 +210,7 @@ class Lab(ABC):
         """Return the last lines of an instance's output."""
         return ""
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
         """Return the crash or the shutdown that the output of a process shows, if any. Another may run in its place."""
         return None
 

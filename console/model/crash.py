@@ -7,7 +7,7 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-LAST_WORDS_KIND = "last-words"  # of the observation
+CRASH_LOG_KIND = "last-words"  # of the observation
 # The reasons of a process whose exit status the system has not told.
 SILENT_END = "ended without a shutdown"
 SHUT_DOWN = "shut down"
@@ -20,7 +20,7 @@ CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
 _HUNG_DISK_WORDS = ("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability")
 
 
-class LastWords(Struct, frozen=True):
+class CrashLog(Struct, frozen=True):
     """The reason that a server gave for its own end. All of it is outside text."""
 
     message: str
@@ -44,7 +44,7 @@ class Shutdown(Struct, frozen=True):
     logged_s: float | None = None  # in Unix seconds; None in a log without times
 
 
-LoggedEnd = LastWords | Shutdown
+LoggedEnd = CrashLog | Shutdown
 
 
 class Crash(Struct, frozen=True):
@@ -52,7 +52,7 @@ class Crash(Struct, frozen=True):
 
     component: str
     t: float  # of the end, on the session's clock
-    words: LastWords
+    words: CrashLog
 
     @property
     def summary(self) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from .crash import LAST_WORDS_KIND
+from .crash import CRASH_LOG_KIND
 from .finite_number import read_finite
 from .reads import READER
 
@@ -52,7 +52,7 @@ def is_urgent(obs: Observation) -> bool:
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:
-        return obs.kind in ("event", "containers", LAST_WORDS_KIND)
+        return obs.kind in ("event", "containers", CRASH_LOG_KIND)
     answered = obs.src != CONSOLE and not obs.kind.endswith("metrics") and isinstance(obs.data, dict)
     return answered and obs.data.get("status") != 200
 

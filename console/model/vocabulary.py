@@ -153,7 +153,7 @@ class FaultWord(StrEnum):
     BUSY_HOST = "busy-host"  # the machine that all components share is short of CPU or disk time: no fault of theirs
     UNSTABLE_LEADER = "unstable-leader"  # PD's leader keeps changing
     INCONSISTENCY = "inconsistency"  # a write was lost, or a read was stale
-    CRASH = "crash"  # the process has ended itself: with last words, or with an exit code of its own
+    CRASH = "crash"  # the process has ended itself: with a crash log, or with an exit code of its own
     SHUFFLE_LEADER = "shuffle-leader"
     SHUFFLE_REGION = "shuffle-region"
     RANDOM_MERGE = "random-merge"

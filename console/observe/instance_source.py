@@ -50,7 +50,7 @@ class InstanceReader(Protocol):
         """Return the last lines of an instance's output."""
         ...
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
         """Return the crash or the shutdown that the output of a process shows; None if it shows neither."""
         ...
 

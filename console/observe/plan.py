@@ -19,9 +19,9 @@ from console.tikv.tls import NO_TLS, TlsAccess
 from . import probe
 from .addresses import ComponentAddresses
 from .clock import Clock
+from .crash_log import CrashLogSource
 from .host_pressure import HostSource
 from .instance_source import InstanceReader, SourceOutlet
-from .last_words import LastWordsSource
 from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
 from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
 from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
@@ -129,7 +129,7 @@ class Sources:
         self._is_eventful = False
         self._listed_placement: int | None = None  # as it was when the regions were last asked for
         self._probed: set[str] = set()  # the names of the probes' tasks
-        self._last_words: LastWordsSource | None = None
+        self._crash_log: CrashLogSource | None = None
 
     @property
     def asks_in_round(self) -> bool:
@@ -147,9 +147,9 @@ class Sources:
         self._tasks.start("join", self._start_probes())
         if self._plan.instances is not None:
             self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.instances.platform))
-            read = self._plan.instances.read_last_words
-            self._last_words = LastWordsSource(read, self.directory.instances, self._clock, self._emit)
-            outlet = SourceOutlet(self.directory, self._clock, self._last_words.pass_on, self._pace)
+            read = self._plan.instances.read_crash_log
+            self._crash_log = CrashLogSource(read, self.directory.instances, self._clock, self._emit)
+            outlet = SourceOutlet(self.directory, self._clock, self._crash_log.pass_on, self._pace)
             self._tasks.start("containers", self._plan.instances.observe(outlet))
             load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
@@ -163,10 +163,10 @@ class Sources:
         """Set whether the operator is idle: then a calm cluster is asked less often."""
         self._pace.set_operator_idle(idle)
 
-    async def wait_for_last_words(self) -> None:
-        """Wait until it is known of every server that has ended whether it left last words."""
-        if self._last_words is not None:
-            await self._last_words.wait_until_read()
+    async def wait_for_crash_log(self) -> None:
+        """Wait until it is known of every server that has ended whether it left a crash log."""
+        if self._crash_log is not None:
+            await self._crash_log.wait_until_read()
 
     def watch_regions(self, is_watching: bool) -> None:
         """Count one watcher of the regions more, or one less; PD is asked for them while there is any."""
@@ -201,8 +201,8 @@ class Sources:
     async def close(self) -> None:
         """Stop all sources, and wait until they have ended."""
         await self._tasks.close()
-        if self._last_words is not None:
-            await self._last_words.close()
+        if self._crash_log is not None:
+            await self._crash_log.close()
         self._gathered.flush()
         await self.pd.close()
 

@@ -351,7 +351,7 @@ class Session:
         Args:
             ordered: The ends that the caller's own faults order. Those of other consoles are taken from the journal.
         """
-        await self.sources.wait_for_last_words()
+        await self.sources.wait_for_crash_log()
         ordered = [*ordered]
         actor = self.components.actor
         for injection in actor.injections if actor is not None else ():

@@ -9,7 +9,7 @@ from dataclasses import replace
 from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
-from console.model.crash import LAST_WORDS_KIND
+from console.model.crash import CRASH_LOG_KIND
 from console.model.failure_words import describe_failure
 from console.model.fault import HIDDEN_TITLE, Injection, Outcome
 from console.model.incident import Incident, Vantage
@@ -107,7 +107,7 @@ class Timeline:
             self._add_client_changes(obs.t, cluster, incidents)
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
-        elif obs.kind == LAST_WORDS_KIND and "error" in read_mapping(obs.data):
+        elif obs.kind == CRASH_LOG_KIND and "error" in read_mapping(obs.data):
             text = f"it is not known whether {obs.data.get('service')} crashed: {obs.data['error']}"
             self.add_event(obs.t, obs.src, text, "warn")
         elif obs.src == CONSOLE and obs.kind.startswith("source/"):

@@ -1,4 +1,4 @@
-"""How the servers of a cluster have ended, as their last words and the findings of incidents tell it."""
+"""How the servers of a cluster have ended, as their crash logs and the findings of incidents tell it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
-from console.model.crash import SILENT_END, Crash, LastWords
+from console.model.crash import SILENT_END, Crash, CrashLog
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -29,9 +29,9 @@ def is_silent_end(finding: Finding) -> bool:
 
 
 def list_seen_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> list[Crash]:
-    """Return every crash that last words or an exit code show, oldest first."""
+    """Return every crash that a crash log or an exit code show, oldest first."""
     by_code = [
-        Crash(component, t, LastWords(f"it {end.other}"))
+        Crash(component, t, CrashLog(f"it {end.other}"))
         for component, t, end in list_wordless_ends(cluster, incidents)
         if end.fault is FaultWord.CRASH
     ]
@@ -50,7 +50,7 @@ def is_ending_fault(kind: str) -> bool:
 
 
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
-    """Yield the component, the time and the finding of each end of a server that left no last words."""
+    """Yield the component, the time and the finding of each end of a server that left no crash log."""
     for incident in incidents:
         told = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
         for end in incident.facts:

@@ -23,7 +23,7 @@ _GO_TPC_LINE = re.compile(r"^\[Current\] ([A-Z_\d]{2,40}) - Takes\(s\): ([\d.]+)
 _JAVA_LINE = re.compile(r"(?:^|\s)(\d+) sec: \d+ operations;(?: ([\d.,]+) current ops/sec;)?(.*)$")
 _JAVA_OPERATION = re.compile(r"\[([A-Z][A-Z_]+(?:-[A-Z_]+)?): Count=(\d+),[^\]]*?Avg=([\d.,]+), ")
 _JAVA_FAILURE = "-"  # READ-FAILED, UPDATE-TIMEOUT
-_LAST_WORDS = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # each client ends with figures of its whole run
+_CRASH_LOG = ("SQL statistics:", "[Summary]", "[OVERALL], ")  # each client ends with figures of its whole run
 _ERROR_SUFFIX = "_ERR"
 MAX_FIGURE = 1e12
 
@@ -74,7 +74,7 @@ def _read_java_decimal(text: str) -> float:
 
 def is_last_word(line: str) -> bool:
     """Return whether the client has ended, and sums up its run."""
-    return line.startswith(_LAST_WORDS)
+    return line.startswith(_CRASH_LOG)
 
 
 def _read_figure(text: str) -> float:

@@ -10,7 +10,7 @@ import pytest
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.changed_copy import replace
-from console.model.crash import LAST_WORDS_KIND, SHUT_DOWN, SILENT_END
+from console.model.crash import CRASH_LOG_KIND, SHUT_DOWN, SILENT_END
 from console.model.observation import Observation
 from console.model.view import Timer
 from console.ui.closing_card import ClosingCard
@@ -37,7 +37,7 @@ def end_server(
     seen += stream.run(ENDED, ENDED + 1)
     if logs_shutdown:
         data = {"service": name, "noticed": ENDED, "shutdown": True}
-        seen.append(Observation(ENDED + 1, "docker", LAST_WORDS_KIND, data))
+        seen.append(Observation(ENDED + 1, "docker", CRASH_LOG_KIND, data))
     for obs in (*seen, *stream.run(ENDED + 1, ENDED + 4)):
         pipeline.feed(obs)
     return pipeline

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from console.platforms.docker.crash_log import read_crash_log
 from console.platforms.docker.engine import Engine, find_endpoint, parse_container
-from console.platforms.docker.last_words import read_last_words
 from tests.tikv.test_last_words import SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
 from . import images
@@ -62,10 +62,10 @@ async def test_a_long_panic_is_read_after_a_restart_and_not_again_after_a_kill(i
             while second.started_at == first.started_at or second.state != "running":
                 await asyncio.sleep(0.1)
                 second = parse_container(await engine.inspect(image), engine.where)
-        words = await read_last_words(engine, first)
+        words = await read_crash_log(engine, first)
         assert words is not None
         assert words.summary == SNAPSHOT_WORDS
         await engine.kill(image)
-        assert await read_last_words(engine, second) is None
+        assert await read_crash_log(engine, second) is None
     finally:
         await engine.close()

@@ -17,7 +17,7 @@ from console.faults.kind import RevertUnderWayError
 from console.faults.revert_procedure import revert_one
 from console.faults.scale_out import _format_config
 from console.model.cluster import Cluster
-from console.model.crash import Crash, LastWords
+from console.model.crash import Crash, CrashLog
 from console.model.experiment import Status
 from console.model.fault import InjectionRequest, InjectionState, Outcome, Refusal
 from console.platforms.docker.faults.scale_out import remove_helper
@@ -25,7 +25,7 @@ from console.session.live import Session
 from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
-from console.tikv.last_words import find_last_words
+from console.tikv.crash_log import find_crash_log
 from tests.experiments.test_running import load_experiment
 
 from .bed import SimBed
@@ -37,8 +37,8 @@ from .test_crash import crash_console, snapshot_cluster, wait_until_restored, wa
 CRASHES = Path(__file__).parents[1] / "records" / "crashes"
 
 
-def read_words(name: str) -> LastWords:
-    words = find_last_words((CRASHES / name).read_text().splitlines())
+def read_words(name: str) -> CrashLog:
+    words = find_crash_log((CRASHES / name).read_text().splitlines())
     assert words is not None
     return words
 

@@ -137,7 +137,7 @@ async def test_a_link_in_place_of_a_log_shows_nothing_of_root(host: SharedHost) 
         assert "Welcome" in await lab.read_log_tail(facts.id, 5)
         log.unlink()
         log.symlink_to(host.private / "secret")
-        for reading in (lab.read_log_tail(facts.id, 5), lab.read_last_words(facts)):
+        for reading in (lab.read_log_tail(facts.id, 5), lab.read_crash_log(facts)):
             with pytest.raises(PlatformError, match=f"cannot be read as {host.owner.name}"):
                 await reading
 

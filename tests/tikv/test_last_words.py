@@ -10,10 +10,10 @@ import pytest
 
 from console.boundary import caps
 from console.model.crash import Shutdown
-from console.tikv.last_words import (
+from console.tikv.crash_log import (
     MAX_EXCERPT_WIDTH,
     find_closing_words,
-    find_last_words,
+    find_crash_log,
     find_logged_end,
     read_logged_end,
     select_logged_since,
@@ -42,7 +42,7 @@ def log(time: str, level: str, rest: str) -> str:
 
 
 def summarize(text: str) -> str | None:
-    words = find_last_words(text.split("\n"))
+    words = find_crash_log(text.split("\n"))
     return words.summary if words else None
 
 
@@ -111,7 +111,7 @@ def test_the_excerpt_is_short_printable_and_without_secrets() -> None:
     output = (
         log("10:00:00", "INFO", "[password=hunter2]") + f"panic: \x1b[2Jtoken=hunter2 {'x' * 99_999}\n" + "\ta\n" * 999
     )
-    words = find_last_words(output.split("\n"))
+    words = find_crash_log(output.split("\n"))
     text = "".join((words.summary, *words.excerpt))
     assert "hunter2" not in text
     assert text.isprintable()
@@ -125,7 +125,7 @@ def test_output_that_is_cut_anywhere_raises_nothing() -> None:
     for _ in range(300):
         text = chance.choice((SNAPSHOT_PANIC, GO_PANIC))
         first, last = sorted(chance.choices(range(len(text)), k=2))
-        for find in (find_last_words, find_closing_words):
+        for find in (find_crash_log, find_closing_words):
             words = find((text[:first] + text[last:]).split("\n"))
             assert words is None or words.summary.isprintable()
 
@@ -137,7 +137,7 @@ SECOND_START = log("10:00:00", "INFO", '["Welcome to TiKV"]') + log(
 )
 
 
-@pytest.mark.parametrize("find", [find_last_words, find_closing_words])
+@pytest.mark.parametrize("find", [find_crash_log, find_closing_words])
 @pytest.mark.parametrize(
     "output",
     [
@@ -157,8 +157,8 @@ def test_a_message_that_the_server_outlives_is_no_crash(output: str, find) -> No
 
 
 def test_a_second_start_is_not_the_crash_of_a_server_that_has_served() -> None:
-    assert find_last_words(SECOND_START.split("\n")) is not None
-    assert find_last_words(SECOND_START.split("\n"), has_served=True) is None
+    assert find_crash_log(SECOND_START.split("\n")) is not None
+    assert find_crash_log(SECOND_START.split("\n"), has_served=True) is None
 
 
 def test_a_shutdown_is_found_unless_a_panic_follows_it() -> None:
@@ -170,7 +170,7 @@ def test_a_panic_is_found_in_a_log_without_times() -> None:
     lines = select_logged_since(
         [" [FATAL] [a.rs:1] [old]", ' [INFO] [a.rs:2] ["Welcome to TiKV"]', " [FATAL] [a.rs:3] [new]"], 5.0
     )
-    assert find_last_words(lines).summary == "new (a.rs:3)"
+    assert find_crash_log(lines).summary == "new (a.rs:3)"
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_of_two_messages_the_first_is_quoted(output: str) -> None:
     assert find_closing_words(output.split("\n")).message == "first"
 
 
-@pytest.mark.parametrize("find", [find_last_words, find_closing_words])
+@pytest.mark.parametrize("find", [find_crash_log, find_closing_words])
 async def test_the_reason_before_a_long_dump_is_quoted(find) -> None:
     lines = ["fatal error: out of memory", *["", "goroutine 9 [IO wait]:", "main.run()", "\ta.go:1"] * 1300]
 

@@ -9,7 +9,7 @@ import pytest
 
 from console.model.changed_copy import replace
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
-from console.model.crash import Crash, LastWords
+from console.model.crash import Crash, CrashLog
 from console.model.private_text import hide_private
 from console.model.view import Timer
 from console.session.detection_timer import DetectionTiming
@@ -115,7 +115,7 @@ async def test_one_key_saves_a_picture_and_a_page(tmp_path) -> None:
 def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
     view = fakes.build_explained()
     stores = {"db7.corp.example": replace(view.cluster.stores["tikv0"], name="db7.corp.example")}
-    words = LastWords("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
+    words = CrashLog("cannot open /home/ann/data/db/LOCK of 10.0.3.7:20160 <b>[x](y)", "server.rs:12")
     cluster = replace(view.cluster, stores=stores, crashes=(Crash("db7.corp.example", 1.0, words),))
     card = ClosingCard(replace(view, cluster=cluster, project="anns-lab"))
     for text in (card.format_text(), card.format_markdown("card.svg"), card.draw_svg()):

@@ -188,7 +188,7 @@ def _name_exit(
 
 
 class CrashDetector(Detector):
-    """Detector over last words. They are read after the end, by when a supervisor may have started the server again."""
+    """Detector over crash logs. They are read after the end, by when a supervisor may have started the server again."""
 
     raises = (Symptom.CRASHED,)
 

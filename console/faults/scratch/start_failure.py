@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 
 from console.boundary import caps
-from console.model.crash import LastWords
+from console.model.crash import CrashLog
 from console.model.text import clean_line
-from console.tikv.last_words import find_last_words, select_last_run
+from console.tikv.crash_log import find_crash_log, select_last_run
 
 MAX_REASON_LENGTH = 500
 _LEVEL = re.compile(r'(?:^\s*|^\[[^]]{0,40}\] |"level":")\[?(TRACE|DEBUG|INFO|WARN|WARNING|ERROR)[]"]')
@@ -25,7 +25,7 @@ def explain_end(outputs: Sequence[str]) -> str:
         outputs: Its log, and its standard error if that is kept apart.
     """
     streams = [_select_last_start(output) for output in outputs]
-    if crash := next(filter(None, map(find_last_words, streams)), None):
+    if crash := next(filter(None, map(find_crash_log, streams)), None):
         return _quote_crash(crash)
     lines = [line for stream in streams for line in stream if not _NOTICE.match(line)]
     printed = [line for line in lines if _read_level(line) is None]
@@ -56,7 +56,7 @@ def _read_level(line: str) -> str | None:
     return found[1] if found else None
 
 
-def _quote_crash(crash: LastWords) -> str:
+def _quote_crash(crash: CrashLog) -> str:
     """Return the whole line where the message is cut: TiKV names the key of a bad value at the end."""
     if not crash.message.endswith("…"):
         return crash.message

@@ -20,7 +20,7 @@ from console.observe.instance_source import SourceOutlet
 from console.settings import Settings
 from console.tikv.tls import NO_TLS, TlsAccess
 
-from . import last_words
+from . import crash_log
 from .engine import Engine, EngineEndpoint, EngineError, parse_container
 from .engine.endpoint import format_addresses
 from .engine.project import ComponentMap, ComposeProject
@@ -155,8 +155,8 @@ class DockerLab(Lab):
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.find_control(container).read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
-        return await last_words.read_last_words(self.compose.engines.get(ended.host, self.engine), ended)
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
+        return await crash_log.read_crash_log(self.compose.engines.get(ended.host, self.engine), ended)
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         return self.find_control(container).follow_log(container, tail)

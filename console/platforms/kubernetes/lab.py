@@ -12,7 +12,7 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.observe.instance_source import SourceOutlet
 from console.settings import Settings
-from console.tikv.last_words import read_logged_end
+from console.tikv.crash_log import read_logged_end
 from console.tikv.tls import NO_TLS
 
 from .faults.chaos_objects import list_objects
@@ -68,7 +68,7 @@ class KubeLab(Lab):
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
         return await read_logged_end(partial(self.pods.read_last_output, ended))
 
     def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:

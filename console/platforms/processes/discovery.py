@@ -85,7 +85,7 @@ class ServerSpec(Struct, frozen=True):
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The files in which it may leave last words."""
+        """The files in which it may leave a crash log."""
         return tuple(dict.fromkeys(file for file in (self.log, self.errors) if file))
 
     @property

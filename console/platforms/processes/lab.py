@@ -67,7 +67,7 @@ class ProcessLab(Lab, ProcessControl):
 
     @cached_property
     def log_files(self) -> LogFiles:
-        """The files in which the servers leave their last words."""
+        """The files in which the servers leave their crash logs."""
         return LogFiles(self._read_file_end, self.get_instance)
 
     @abstractmethod
@@ -87,8 +87,8 @@ class ProcessLab(Lab, ProcessControl):
         device = (await self.get_shell(instance.host).run(script)).strip()
         return device if DEVICE_PATTERN.fullmatch(device) else ""
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
-        return await self.log_files.read_last_words(ended, ended.started_s or math.inf)
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
+        return await self.log_files.read_crash_log(ended, ended.started_s or math.inf)
 
     @property
     def hosts(self) -> tuple[str, ...]:

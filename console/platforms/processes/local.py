@@ -179,9 +179,9 @@ class LocalLab(lab.ProcessLab):
             limits=life.limits,
         )
 
-    async def read_last_words(self, ended: InstanceFacts) -> LoggedEnd | None:
+    async def read_crash_log(self, ended: InstanceFacts) -> LoggedEnd | None:
         """The start in the facts may be a second early, in which time the process before may have crashed."""
-        return await self.log_files.read_last_words(ended, (ended.started_s or math.inf) + discovery.read_start_error())
+        return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.INSTANCES))

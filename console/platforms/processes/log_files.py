@@ -1,4 +1,4 @@
-"""The last words of a bare process, from its log file and from the file behind its standard error.
+"""The crash log of a bare process, from its log file and from the file behind its standard error.
 
 Every process of a server appends to the same files. Their sizes are therefore noted when a process is first seen, and
 only what follows is its own.
@@ -16,15 +16,15 @@ from shlex import quote
 from typing import NamedTuple
 
 from console.boundary import caps
-from console.model.crash import LastWords, LoggedEnd, Shutdown
+from console.model.crash import CrashLog, LoggedEnd, Shutdown
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
-from console.tikv.last_words import (
+from console.tikv.crash_log import (
     MAX_DYING_S,
     find_closing_words,
-    find_last_words,
+    find_crash_log,
     find_shutdown,
     read_logged_end,
     select_last_run,
@@ -95,7 +95,7 @@ class _Mark:
 
     started_at: str
     sizes: Sequence[int]
-    is_confirmed: bool = False  # the process still ran afterwards, so its last words lie behind the mark
+    is_confirmed: bool = False  # the process still ran afterwards, so its crash log lies behind the mark
 
 
 class LogFiles:
@@ -130,7 +130,7 @@ class LogFiles:
     def _find_mark(self, facts: InstanceFacts) -> _Mark | None:
         return next((mark for mark in self._marks.get(facts.id, ()) if mark.started_at == facts.started_at), None)
 
-    async def read_last_words(self, ended: InstanceFacts, started_s: float) -> LoggedEnd | None:
+    async def read_crash_log(self, ended: InstanceFacts, started_s: float) -> LoggedEnd | None:
         """Return the crash or the shutdown of a process that began at this time of its host.
 
         Raises PlatformError if no file shows either and one cannot be read.
@@ -151,7 +151,7 @@ class LogFiles:
             except PlatformError as error:
                 failure = error
                 continue
-            if isinstance(found, LastWords):
+            if isinstance(found, CrashLog):
                 return found
             shutdown = shutdown or found
         if failure is not None and shutdown is None:
@@ -169,7 +169,7 @@ class LogFiles:
 
 
 def _find_behind_mark(lines: Sequence[str]) -> LoggedEnd | None:
-    return find_last_words(lines, has_served=True) or find_shutdown(lines)
+    return find_crash_log(lines, has_served=True) or find_shutdown(lines)
 
 
 def _find_at_end(lines: Sequence[str]) -> LoggedEnd | None:

@@ -21,7 +21,7 @@ import psutil
 from console.boundary import caps
 from console.model.crash import SIGNAL_BASE
 from console.model.finite_number import parse_whole
-from console.tikv.last_words import SHUTDOWN_PATTERN, START_MARK
+from console.tikv.crash_log import SHUTDOWN_PATTERN, START_MARK
 
 from .discovery import LocalServer, ProcessId
 from .users import open_as

@@ -21,7 +21,7 @@ from console.model.scratch import ScratchSpec
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address, split_address
-from console.tikv.last_words import find_last_words
+from console.tikv.crash_log import find_crash_log
 
 from . import discovery, launch
 from .discovery import ADDED_STORE_PREFIX, LOOPBACK_HOST, LocalServer
@@ -94,7 +94,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         if await asyncio.to_thread(_find_processes, undo):
             return None
         log = await asyncio.to_thread(read_local_end, _read_owner(undo), f"{undo['folder']}/tikv.log", 0, MAX_LOG_BYTES)
-        words = find_last_words(log.text.splitlines()) if log else None
+        words = find_crash_log(log.text.splitlines()) if log else None
         return words.summary if words else "its process is gone"
 
     async def read_launch_time(self, lab: ProcessLab, undo: ProcessJoinUndo) -> float | None:

@@ -7,11 +7,11 @@ from random import Random
 from typing import Any
 
 from console.model.component import Role
-from console.model.crash import LAST_WORDS_KIND
+from console.model.crash import CRASH_LOG_KIND
 from console.model.observation import DOCKER
+from console.observe.crash_log import build_crash_log
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import build_row
-from console.observe.last_words import build_last_words
 from console.observe.pace import PERIODS, Pace, RepeatedQuestion
 from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
@@ -21,7 +21,7 @@ from console.sim.physics.engine.engine import SimEngineEvent
 from console.sim.physics.world import World
 from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
-from console.tikv.last_words import find_last_words
+from console.tikv.crash_log import find_crash_log
 
 MEAN_INTERVAL_S = 5400.0  # mean time between stalls
 SHORT_STALL_S = (0.05, 0.6)
@@ -115,20 +115,18 @@ class EngineView:
         }
         self._call_later(self._noise.uniform(*EVENT_DELAY_S), lambda: self._emit(DOCKER, "event", data))
         if event.action == "die" and self._full:
-            self._read_last_words(self.world.engine.containers[event.actor])
+            self._read_crash_log(self.world.engine.containers[event.actor])
         self.world.kernel.call_later(LIST_DELAY_S if self._full else RECORDER_LIST_DELAY_S, self._emit_containers)
 
-    def _read_last_words(self, container: SimContainer) -> None:
+    def _read_crash_log(self, container: SimContainer) -> None:
         if container is self.world.load.container:
             return
-        words = find_last_words([line.text for line in container.log if line.at_ns >= container.starts_ns[1]])
+        words = find_crash_log([line.text for line in container.log if line.at_ns >= container.starts_ns[1]])
         if words is None:
             return
 
         def emit_words() -> None:
-            self._emit(
-                DOCKER, LAST_WORDS_KIND, build_last_words(container.service, self.world.now - self._began, words)
-            )
+            self._emit(DOCKER, CRASH_LOG_KIND, build_crash_log(container.service, self.world.now - self._began, words))
 
         self._call_later(LIST_DELAY_S, emit_words)
 

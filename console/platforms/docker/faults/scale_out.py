@@ -19,7 +19,7 @@ from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import STORE_PORT
 from console.tikv.command_line import find_bound_port
-from console.tikv.last_words import find_last_words
+from console.tikv.crash_log import find_crash_log
 
 from ..lab import ADDRESS_LABEL, DockerLab
 from . import second_container
@@ -91,7 +91,7 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         if state.get("Running"):
             return None
         log = await lab.engine.read_log_tail(build_helper_name(undo["id"], STORE_ROLE), LOG_LINES)
-        words = find_last_words(log.splitlines())
+        words = find_crash_log(log.splitlines())
         return words.summary if words else f"it exited with code {state.get('ExitCode')}"
 
     async def read_launch_time(self, lab: DockerLab, undo: ContainerJoinUndo) -> float | None:

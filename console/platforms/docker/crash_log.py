@@ -1,4 +1,4 @@
-"""The last words of a container's process: from its output, or from the file that `--log-file` names."""
+"""The crash log of a container's process: from its output, or from the file that `--log-file` names."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import math
 from datetime import datetime
 
 from console.boundary import caps
-from console.model.crash import LastWords, LoggedEnd
+from console.model.crash import CrashLog, LoggedEnd
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.command_line import read_flags
-from console.tikv.last_words import find_logged_end, read_logged_end, select_logged_since
+from console.tikv.crash_log import find_logged_end, read_logged_end, select_logged_since
 
 from .engine import Engine, EngineError, parse_container
 
@@ -18,7 +18,7 @@ from .engine import Engine, EngineError, parse_container
 START_MARGIN_S = 0.1
 
 
-async def read_last_words(engine: Engine, ended: InstanceFacts) -> LoggedEnd | None:
+async def read_crash_log(engine: Engine, ended: InstanceFacts) -> LoggedEnd | None:
     """Return the crash or the shutdown of a process; None if it logged neither, or its container is gone.
 
     Raises EngineError.
@@ -33,7 +33,7 @@ async def read_last_words(engine: Engine, ended: InstanceFacts) -> LoggedEnd | N
 
     try:
         found = await read_logged_end(read_output)
-        if isinstance(found, LastWords):
+        if isinstance(found, CrashLog):
             return found
         return await _read_log_file(engine, ended, since) or found
     except EngineError as error:

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 
 from console.boundary import caps
-from console.model.crash import LastWords, LoggedEnd, Shutdown
+from console.model.crash import CrashLog, LoggedEnd, Shutdown
 from console.model.platform import PlatformError
 from console.model.text import clean_line, clean_lines
 
@@ -58,7 +58,7 @@ _TRACE_LINE = re.compile(
 _WRAPPED_ERROR = re.compile(r'\("\[[^]\s]+:\d+\]: ((?:[^"\\]|\\.)+)"')
 
 
-def find_last_words(lines: Sequence[str], *, has_served: bool = False) -> LastWords | None:
+def find_crash_log(lines: Sequence[str], *, has_served: bool = False) -> CrashLog | None:
     """Return the first crash in the output of one process; None if it tells of none.
 
     Args:
@@ -70,7 +70,7 @@ def find_last_words(lines: Sequence[str], *, has_served: bool = False) -> LastWo
     return _find_dump_without_reason(lines)
 
 
-def find_closing_words(lines: Sequence[str]) -> LastWords | None:
+def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
     """Return the crash with which a file ends, where it is not known which of its lines the last process wrote."""
     lines = select_last_run(lines)
     fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
@@ -94,7 +94,7 @@ def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
 
 def find_logged_end(lines: Sequence[str]) -> LoggedEnd | None:
     """Return the crash in the output of one process, or else its shutdown; None if it tells of neither."""
-    return find_last_words(lines) or find_shutdown(lines)
+    return find_crash_log(lines) or find_shutdown(lines)
 
 
 async def read_logged_end(
@@ -107,7 +107,7 @@ async def read_logged_end(
     """
     found = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
     for cap in caps.LONG_DUMPS:
-        if not isinstance(found, LastWords) or found.message != DUMP_WITHOUT_REASON:
+        if not isinstance(found, CrashLog) or found.message != DUMP_WITHOUT_REASON:
             break
         try:
             found = await asyncio.to_thread(find, await read_lines(cap))
@@ -138,7 +138,7 @@ def _is_fatal(line: str) -> bool:
     return any(pattern.match(line) for pattern in (_FATAL_TEXT, _FATAL_JSON, _RUNTIME_END))
 
 
-def _find_dump_without_reason(lines: Sequence[str]) -> LastWords | None:
+def _find_dump_without_reason(lines: Sequence[str]) -> CrashLog | None:
     """Return the crash of an output that is only a part of a dump of all goroutines. Its outer lines may be cut.
 
     A server that catches a panic prints only the running goroutine, and goes on.
@@ -184,7 +184,7 @@ def _read_time(line: str) -> float | None:
     return None
 
 
-def _read_crash(lines: Sequence[str], number: int) -> LastWords:
+def _read_crash(lines: Sequence[str], number: int) -> CrashLog:
     line = lines[number]
     before = list(lines[max(0, number - LINES_BEFORE) : number])
     if fields := _read_fields(line):
@@ -198,7 +198,7 @@ def _read_crash(lines: Sequence[str], number: int) -> LastWords:
         trace = list(lines[number + 1 : number + 1 + 4 * MAX_TRACE_LINES])
         message, place = _read_runtime_end(line, trace)
     excerpt = [text[: caps.MAX_LINE_LENGTH].expandtabs(4) for text in (*before, line, *trace[:MAX_TRACE_LINES])]
-    return LastWords(
+    return CrashLog(
         message=clean_line(message.strip(), MAX_MESSAGE_LENGTH),
         place=clean_line(place.rpartition("/")[2], MAX_MESSAGE_LENGTH),
         excerpt=tuple(text for text in clean_lines(excerpt, MAX_EXCERPT_WIDTH) if text.strip()),

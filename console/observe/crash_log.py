@@ -1,4 +1,4 @@
-"""The source of last words: whenever the process of a server has ended, the end of its output is read.
+"""The source of crash logs: whenever the process of a server has ended, the end of its output is read.
 
 It does not know why a process ended, so it reads after an injected kill too, and finds nothing there.
 """
@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from console.model.component import SERVER_ROLES
-from console.model.crash import LAST_WORDS_KIND, LoggedEnd, Shutdown
+from console.model.crash import CRASH_LOG_KIND, LoggedEnd, Shutdown
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 
@@ -29,8 +29,8 @@ MAX_PARALLEL_READS = 4
 WordReader = Callable[[InstanceFacts], Awaitable[LoggedEnd | None]]
 
 
-class LastWordsSource:
-    """Stands between the source of a platform and the session, and adds the last words of the servers that end."""
+class CrashLogSource:
+    """Stands between the source of a platform and the session, and adds the crash logs of the servers that end."""
 
     def __init__(self, read: WordReader, instances: Mapping[str, InstanceFacts], clock: Clock, emit: Emit) -> None:
         """Create the reader.
@@ -75,13 +75,13 @@ class LastWordsSource:
             async with self._gate, asyncio.timeout(READ_DEADLINE_S):
                 words = await self._read(ended)
             if words is not None:
-                data = build_last_words(ended.service, noticed, words)
-                self._emit(Observation(self._clock.now(), source, LAST_WORDS_KIND, data))
+                data = build_crash_log(ended.service, noticed, words)
+                self._emit(Observation(self._clock.now(), source, CRASH_LOG_KIND, data))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"no answer within {READ_DEADLINE_S:g} s"
             LOG.warning("the last output of %s cannot be read: %s", ended.service, reason)
             failure = {"service": ended.service, "error": reason}
-            self._emit(Observation(self._clock.now(), source, LAST_WORDS_KIND, failure))
+            self._emit(Observation(self._clock.now(), source, CRASH_LOG_KIND, failure))
         finally:
             self._pending -= 1
             if not self._pending:
@@ -114,7 +114,7 @@ def _is_alive(facts: InstanceFacts) -> bool:
     return facts.state in ("running", "paused")
 
 
-def build_last_words(component: str, noticed: float, words: LoggedEnd) -> dict[str, Any]:
+def build_crash_log(component: str, noticed: float, words: LoggedEnd) -> dict[str, Any]:
     """Return the data of the observation.
 
     Args:
