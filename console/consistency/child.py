@@ -1,4 +1,4 @@
-"""The inside of a process that `order.py` starts: it reads its order, opens the lab, and reports on standard output."""
+"""The inside of a process that `config.py` starts: it reads its configuration, opens the lab, and reports."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from console.model.text import clean_line
 from console.storage import Database, StorageError
 from console.tikv.tls import TlsError
 
-from .order import CheckOrder
+from .config import CheckConfig
 
 MAX_TROUBLE_LENGTH = 400
-OrderT = TypeVar("OrderT", bound=CheckOrder)
+ConfigT = TypeVar("ConfigT", bound=CheckConfig)
 StateT_co = TypeVar("StateT_co", bound=msgspec.Struct, covariant=True)
 
 
@@ -50,38 +50,38 @@ def write_state(state: msgspec.Struct) -> None:
 
 
 def run_child(
-    order_type: type[OrderT],
-    build_work: Callable[[OrderT, Lab, Database], Work[msgspec.Struct]],
-    build_failure: Callable[[OrderT, str], msgspec.Struct],
+    config_type: type[ConfigT],
+    build_work: Callable[[ConfigT, Lab, Database], Work[msgspec.Struct]],
+    build_failure: Callable[[ConfigT, str], msgspec.Struct],
 ) -> None:
     """Be the process of one order. `build_failure` returns the last state of work that could not begin."""
 
-    async def run_order() -> msgspec.Struct:
+    async def run_config() -> msgspec.Struct:
         loop = asyncio.get_running_loop()
         commands = asyncio.StreamReader()
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(commands), sys.stdin)
-        order = msgspec.json.decode(await commands.readline(), type=order_type)
+        config = msgspec.json.decode(await commands.readline(), type=config_type)
         try:
             async with contextlib.AsyncExitStack() as stack:
-                lab = _open_lab(order)
+                lab = _open_lab(config)
                 stack.push_async_callback(lab.disconnect)
-                db = await Database.open(Path(order.database), repair=False)
+                db = await Database.open(Path(config.database), repair=False)
                 stack.push_async_callback(db.close)
-                work = build_work(order, lab, db)
+                work = build_work(config, lab, db)
                 loop.add_signal_handler(signal.SIGTERM, work.stop)
                 return await work.run(commands)
         except (PlatformError, StorageError, TlsError) as error:
-            return build_failure(order, join_troubles("", str(error)))
+            return build_failure(config, join_troubles("", str(error)))
 
     logging.basicConfig(format="%(asctime)s %(message)s")
-    write_state(asyncio.run(run_order()))
+    write_state(asyncio.run(run_config()))
 
 
-def _open_lab(order: CheckOrder) -> Lab:
-    platform = load_platform(order.platform)
+def _open_lab(config: CheckConfig) -> Lab:
+    platform = load_platform(config.platform)
     lab: Lab
-    if order.simulated_at:
-        lab = platform.open_simulated(order.lab, order.simulated_at, order.project)
+    if config.simulated_at:
+        lab = platform.open_simulated(config.lab, config.simulated_at, config.project)
     else:
-        lab = platform.open_lab(order.lab, order.address, order.project, order.settings)
+        lab = platform.open_lab(config.lab, config.address, config.project, config.settings)
     return lab

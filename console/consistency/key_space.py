@@ -23,7 +23,7 @@ from console.tikv.grpc_channel import Endpoint
 from console.tikv.raw_client import RawClient
 
 from . import keys
-from .order import REMOVE_TIMEOUT_S, CheckOrder
+from .config import REMOVE_TIMEOUT_S, CheckConfig
 from .sql_client import SqlClient
 
 LIST_PERIOD_S = 1.0  # between two looks at the platform's stores
@@ -36,14 +36,14 @@ SPREAD_PERIOD_S = 2.0  # later
 class KeySpace:
     """The raw keys, or the database in TiDB, of one order. `raw` replaces the client of the stores."""
 
-    def __init__(self, order: CheckOrder, lab: Lab, db: Database, raw: RawClient | None = None) -> None:
-        self._order = order
+    def __init__(self, config: CheckConfig, lab: Lab, db: Database, raw: RawClient | None = None) -> None:
+        self._config = config
         self._lab = lab
         self._db = db
-        self.cluster = ClusterIdentity(lab.pd, order.cluster_id)
+        self.cluster = ClusterIdentity(lab.pd, config.cluster_id)
         self._raw = raw or self.create_raw_client()
         self._raw.bind(self.cluster)
-        self.sql = SqlClient(lab, order.run, order.settings.sql, self.cluster) if order.through_sql else None
+        self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster) if config.through_sql else None
         self.client = self.sql or self._raw
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
@@ -52,7 +52,7 @@ class KeySpace:
 
     def create_raw_client(self) -> RawClient:
         """Return a client of the stores with connections of its own. Raises TlsError."""
-        return RawClient(self._lab.pd, self._find_endpoint, self._lab.load_tls(self._order.settings))
+        return RawClient(self._lab.pd, self._find_endpoint, self._lab.load_tls(self._config.settings))
 
     def list_stores(self) -> set[str]:
         """Return the stores that may lead keys."""
@@ -64,13 +64,13 @@ class KeySpace:
 
     async def claim(self) -> None:
         """Make sure that the cluster answers, and journal the keys. Raises PlatformError, StorageError."""
-        order = self._order
+        config = self._config
         await self.cluster.prove()
         if self.sql:
             await self.sql.check_reach()
         else:
             await self._check_reach()
-        await add_keys(self._db, order.lab, order.run, 0 if self.sql else order.parts, order.cluster_id)
+        await add_keys(self._db, config.lab, config.run, 0 if self.sql else config.parts, config.cluster_id)
 
     def hold_lab(self, stop: Callable[[], None]) -> contextlib.AbstractAsyncContextManager[None]:
         """Keep a scratch lab during a block. `stop` is called when it is to be made anew or removed."""
@@ -79,15 +79,15 @@ class KeySpace:
             self._is_lab_ending = True
             stop()
 
-        return use_lab(self._order.project, give_way)
+        return use_lab(self._config.project, give_way)
 
     async def create(self, *, with_bank: bool) -> None:
         """Make the ranges, and give each store one to lead as far as PD agrees. Raises PlatformError."""
-        starts = [keys.format_range_start(part) for part in range(self._order.parts)]
+        starts = [keys.format_range_start(part) for part in range(self._config.parts)]
         if self.sql:
             await self.sql.create_tables(starts[1:], with_bank=with_bank)
         else:
-            await keys.split_ranges(self._lab.pd, self.cluster, self._order.parts)
+            await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)
             for start in starts:
                 await self._raw.read_region(start)
         with contextlib.suppress(TimeoutError):
@@ -101,7 +101,7 @@ class KeySpace:
 
         A fault is not opposed, but for a background fault: the faults above it have to meet operations too.
         """
-        journal = Journal(self._db, self._order.lab)
+        journal = Journal(self._db, self._config.lab)
         while True:
             await asyncio.sleep(SPREAD_PERIOD_S)
             with contextlib.suppress(TimeoutError, PlatformError, StorageError):
@@ -114,9 +114,9 @@ class KeySpace:
 
     async def remove(self) -> None:
         """Remove the keys, and then their row of the journal. Raises KeysRemainError, StorageError."""
-        order = self._order
+        config = self._config
         if self._is_lab_ending:
-            await forget_keys(self._db, order.lab, order.run)
+            await forget_keys(self._db, config.lab, config.run)
             return
         try:
             self.cluster.raise_if_replaced()
@@ -124,21 +124,21 @@ class KeySpace:
                 await self._delete_keys()
         except ClusterReplacedError as error:
             if self.cluster.is_gone:
-                await forget_keys(self._db, order.lab, order.run)
+                await forget_keys(self._db, config.lab, config.run)
             raise KeysRemainError(str(error)) from error
-        await forget_keys(self._db, order.lab, order.run)
+        await forget_keys(self._db, config.lab, config.run)
 
     async def _delete_keys(self) -> None:
-        order = self._order
+        config = self._config
         if self.sql:
             failure = await self.sql.drop_database(REMOVE_TIMEOUT_S)
             message = (
-                f"its database {format_database(order.run)} may remain ({failure}); `chaos-console revert` removes it"
+                f"its database {format_database(config.run)} may remain ({failure}); `chaos-console revert` removes it"
             )
         else:
-            failure = await keys.remove_keys(self._raw, order.run, order.parts, REMOVE_TIMEOUT_S)
+            failure = await keys.remove_keys(self._raw, config.run, config.parts, REMOVE_TIMEOUT_S)
             message = f"its keys may remain ({failure}); `chaos-console revert` removes them"
-        if failure and not order.simulated_at:
+        if failure and not config.simulated_at:
             raise KeysRemainError(message)
 
     async def _find_endpoint(self, store: int) -> Endpoint:
@@ -185,7 +185,7 @@ class KeySpace:
             self._sql_leaders = await self.sql.map_leaders() or self._sql_leaders
             leaders = set(self._sql_leaders.values())
         else:
-            leaders = await keys.list_leaders(self._lab.pd, self._order.parts) or set()
+            leaders = await keys.list_leaders(self._lab.pd, self._config.parts) or set()
         if not leaders:  # Nobody tells, so nothing new is known.
             return False
         self.unled = tuple(self._rows[store]["component"] for store in stores if store not in leaders)
@@ -197,8 +197,8 @@ class KeySpace:
         if self.sql:
             await keys.spread_regions(self.cluster, list(self._sql_leaders), stores)
         else:
-            await keys.split_ranges(self._lab.pd, self.cluster, self._order.parts)  # PD may have merged them.
-            await keys.spread_leaders(self._lab.pd, self.cluster, self._order.parts, stores)
+            await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)  # PD may have merged them.
+            await keys.spread_leaders(self._lab.pd, self.cluster, self._config.parts, stores)
 
 
 class KeysRemainError(PlatformError):

@@ -23,12 +23,12 @@ from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
 
 from .child import join_troubles, run_child, write_state
+from .config import CONCLUDE_LINE, HISTORY_FOLDER, CheckConfig
 from .coverage import FaultCoverage
 from .history import HistoryWriter
 from .key_space import KeySpace, KeysRemainError
 from .oracles.checker import OracleClients
 from .oracles.composite_checker import CompositeChecker
-from .order import CONCLUDE_LINE, HISTORY_FOLDER, CheckOrder
 from .recorder import MAX_OPERATIONS, HistorySink, Recorder
 
 TICK_S = 1.0
@@ -37,46 +37,46 @@ _log = logging.getLogger("chaos-console.recorder")
 
 
 class CheckProcess:
-    """One check, from its order to the removal of its keys. `tell` receives its state every second."""
+    """One check, from its start to the removal of its keys. `tell` receives its state every second."""
 
     def __init__(
         self,
-        order: CheckOrder,
+        config: CheckConfig,
         lab: Lab,
         db: Database,
         tell: Callable[[CheckState], None] = write_state,
         client: RawClient | None = None,
         oracle_clients: OracleClients | None = None,
     ) -> None:
-        self._order = order
+        self._config = config
         self._db = db
         self._tell = tell
-        self._keys = KeySpace(order, lab, db, client)
+        self._keys = KeySpace(config, lab, db, client)
         oracle_clients = oracle_clients or self._create_oracle_clients(lab)
         oracle_clients.raw.bind(self._keys.cluster)
-        self._oracles = CompositeChecker(order, lab, oracle_clients)
+        self._oracles = CompositeChecker(config, lab, oracle_clients)
         self._concludes = False
-        self._state = CheckState(order.run, began=self._now(), stale_reads=order.stale_reads)
+        self._state = CheckState(config.run, began=self._now(), stale_reads=config.stale_reads)
         self._recorder: Recorder | None = None
-        self._journal = Journal(db, order.lab)
+        self._journal = Journal(db, config.lab)
         self._coverage = FaultCoverage(())
         self._stop = asyncio.Event()
 
     def _create_oracle_clients(self, lab: Lab) -> OracleClients:
-        timestamps = TimestampClient(partial(open_member_endpoint, lab), lab.load_tls(self._order.settings))
+        timestamps = TimestampClient(partial(open_member_endpoint, lab), lab.load_tls(self._config.settings))
         return OracleClients(self._keys.create_raw_client(), timestamps)
 
     def _now(self) -> float:
-        return (read_loop_time() - self._order.zero) * self._order.speed
+        return (read_loop_time() - self._config.zero) * self._config.speed
 
     async def run(self, commands: asyncio.StreamReader) -> CheckState:
         """Do what was ordered, and return the last state."""
         helpers = [asyncio.create_task(self._obey(commands)), asyncio.create_task(self._keep_reporting())]
         try:
-            if not self._order.only_removes:
+            if not self._config.only_removes:
                 await self._keys.claim()
             try:
-                if not self._order.only_removes:
+                if not self._config.only_removes:
                     async with self._keys.hold_lab(self.stop):
                         await self._record_in_own_cluster()
             finally:
@@ -119,11 +119,11 @@ class CheckProcess:
             self._state = replace(self._state, analysis=analysis)
 
     async def _record(self) -> None:
-        order = self._order
+        config = self._config
         await self._keys.create(with_bank=True)
         await self._oracles.prepare()
         self._coverage = FaultCoverage(await self._journal.list_recent())
-        folder = Path(order.database).parent / HISTORY_FOLDER / order.run
+        folder = Path(config.database).parent / HISTORY_FOLDER / config.run
         with contextlib.ExitStack() as stack:
             folder.mkdir(parents=True, exist_ok=True)
             sinks: dict[Model, HistorySink] = {
@@ -132,7 +132,7 @@ class CheckProcess:
                 if self._keys.sql or model is not Model.BANK
             }
             recorder = self._recorder = Recorder(
-                self._keys.client, order.run, order.parts, self._now, sinks, self._keys.sql
+                self._keys.client, config.run, config.parts, self._now, sinks, self._keys.sql
             )
             recorder.stale_reads = self._state.stale_reads
             self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())
@@ -192,10 +192,10 @@ class CheckProcess:
         try:
             coverage.add_look(await self._journal.list_recent(), served, self._keys.list_stores())
         except StorageError as error:
-            _log.warning("check %s: the journal could not be read: %s", self._order.run, error)
+            _log.warning("check %s: the journal could not be read: %s", self._config.run, error)
 
     async def _remove_keys(self) -> None:
-        order = self._order
+        config = self._config
         self._state = replace(self._state, phase=CheckPhase.FINISHING)
         is_removed = True
         try:
@@ -206,18 +206,18 @@ class CheckProcess:
         analysis = self._state.analysis
         result = (
             {}
-            if order.only_removes
+            if config.only_removes
             else {"verdict": analysis.verdict, "said": analysis.reason, "checked": analysis.checked}
         )
         await audit.append(
             self._db,
             "recorder",
             "check-ended",
-            {"lab": order.lab, "id": order.run, "keys_removed": is_removed, **result},
+            {"lab": config.lab, "id": config.run, "keys_removed": is_removed, **result},
         )
 
     def _note_trouble(self, text: str) -> None:
-        _log.warning("check %s: %s", self._order.run, text)
+        _log.warning("check %s: %s", self._config.run, text)
         self._state = replace(self._state, trouble=join_troubles(self._state.trouble, text))
 
     async def _keep_reporting(self) -> None:
@@ -246,4 +246,6 @@ class CheckProcess:
 
 
 if __name__ == "__main__":
-    run_child(CheckOrder, CheckProcess, lambda order, trouble: CheckState(order.run, CheckPhase.ENDED, trouble=trouble))
+    run_child(
+        CheckConfig, CheckProcess, lambda config, trouble: CheckState(config.run, CheckPhase.ENDED, trouble=trouble)
+    )

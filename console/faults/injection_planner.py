@@ -25,7 +25,7 @@ from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
 from .fault_catalogue import FAULTS
 from .guard import Situation
-from .kind import FaultKind, Order, SettingsUndo, Undo
+from .kind import FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
@@ -68,10 +68,10 @@ class InjectionPlanner:
         slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
         refused = guard.find_refusal(situation)
         if refused is None:
-            order = _build_order("preview", situation)
+            spec = _build_spec("preview", situation)
             try:
                 settings = await self._plan_settings(situation)
-                undos = [await kind.plan(self._lab.at_host(t.host), t, order) | settings for t in situation.targets]
+                undos = [await kind.plan(self._lab.at_host(t.host), t, spec) | settings for t in situation.targets]
             except PlatformError as error:
                 refused = Refusal("NOT_HERE", str(error))
         revert_steps = []
@@ -247,8 +247,8 @@ class InjectionPlanner:
     async def _plan_injection(
         self, kind: FaultKind[Any, Any], situation: Situation, target: InstanceFacts, settings: SettingsUndo
     ) -> Injection:
-        order = _build_order(self._lab.create_id(), situation)
-        undo = await kind.plan(self._lab.at_host(target.host), target, order) | settings
+        spec = _build_spec(self._lab.create_id(), situation)
+        undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
         if kind.writes_to_cluster or undo.keys() & SettingsUndo.__optional_keys__:
@@ -258,7 +258,7 @@ class InjectionPlanner:
         wall = self._lab.read_wall()
         lifetime_s = _choose_lifetime_s(situation)
         return Injection(
-            id=order.id,
+            id=spec.id,
             lab=self._lab.id,
             kind=situation.fault.kind,
             targets=(_freeze_target(target),),
@@ -283,8 +283,8 @@ def _choose_lifetime_s(situation: Situation) -> float:
     return situation.duration_s
 
 
-def _build_order(injection: str, situation: Situation) -> Order:
-    return Order(
+def _build_spec(injection: str, situation: Situation) -> InjectionSpec:
+    return InjectionSpec(
         injection,
         situation.params,
         situation.duration_s,

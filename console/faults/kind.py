@@ -116,7 +116,7 @@ class NoEffectError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class InjectionSpec:
     """The details of one injection, from which a kind makes its plan."""
 
     id: str  # marks everything that the fault leaves in the system
@@ -162,7 +162,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return Availability(True)
 
     @abstractmethod
-    async def plan(self, lab: LabT, target: InstanceFacts, order: Order) -> UndoT:
+    async def plan(self, lab: LabT, target: InstanceFacts, spec: InjectionSpec) -> UndoT:
         """Read what the revert will need. Changes nothing."""
 
     @abstractmethod
@@ -205,13 +205,13 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
         return f"revert of: {self.spec.mechanism} on {undo.get('name', 'the target')}"
 
 
-def list_cut_off(word: str, target: InstanceFacts, order: Order) -> list[InstanceFacts]:
+def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[InstanceFacts]:
     """Return the instances that a partial cut parts its target from: PD, the clients, the far side, or the others
     of its role."""
-    if order.far_side:
-        return list(order.far_side)
+    if spec.far_side:
+        return list(spec.far_side)
     roles = _ROLES_BY_CUT.get(word, (target.role,))
-    return [other for other in order.others if other.role in roles and other.id != target.id]
+    return [other for other in spec.others if other.role in roles and other.id != target.id]
 
 
 def build_undo(target: InstanceFacts) -> TargetPlan:

@@ -17,7 +17,7 @@ from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 
 from .fault_catalogue import FAULTS
-from .kind import Check, FaultKind, NoEffectError, Order, TargetGoneError, Undo, find_lost_effect
+from .kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneError, Undo, find_lost_effect
 from .lab import Lab, read_loop_time
 from .platform import get_platform
 
@@ -63,16 +63,16 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
     interruptible: ClassVar[bool] = True
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> OwnLoadUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> OwnLoadUndo:
         return {
-            "id": order.id,
+            "id": spec.id,
             "run": target.id,
             "name": target.name,
             "service": target.service,
             "role": target.role.value,
             "folder": _name_folder(lab),
-            "threads": int(order.params.get("threads", 0)),
-            "rate": math.ceil(order.params.get("rate", 0)),
+            "threads": int(spec.params.get("threads", 0)),
+            "rate": math.ceil(spec.params.get("rate", 0)),
         }
 
     async def apply(self, lab: Lab, undo: OwnLoadUndo) -> None:

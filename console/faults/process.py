@@ -20,9 +20,9 @@ from .fault_catalogue import FAULTS
 from .kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     build_undo,
     check_running,
@@ -85,7 +85,7 @@ class SignalHooks:
         """Return whether the console may send signals in this lab."""
         return Availability(True)
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         """Return what the platform needs for the revert. Raises PlatformError if there could be none."""
         return {}
 
@@ -128,9 +128,9 @@ class ProcessKind(FaultKind[Lab, ProcessUndo]):
     async def check_availability(self, lab: Lab) -> Availability:
         return await self._hooks.check_availability(lab)
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
-        of_platform = await self._hooks.plan(lab, target, order, ends_process=self.ends_process)
-        return {**build_undo(target), "params": dict(order.params), **of_platform}
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
+        of_platform = await self._hooks.plan(lab, target, spec, ends_process=self.ends_process)
+        return {**build_undo(target), "params": dict(spec.params), **of_platform}
 
     async def apply(self, lab: Lab, undo: ProcessUndo) -> None:
         await self._hooks.prepare_signal(lab, undo)
@@ -263,12 +263,12 @@ class CrashLoop(Kill):
 
     interruptible = True
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
-        times = int(order.params["times"])
-        every = order.params["every"]
-        if times * every > order.duration_s:
-            raise PlatformError(f"{times} deaths every {every:g} s do not fit into {order.duration_s:g} s")
-        return await super().plan(lab, target, order)
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
+        times = int(spec.params["times"])
+        every = spec.params["every"]
+        if times * every > spec.duration_s:
+            raise PlatformError(f"{times} deaths every {every:g} s do not fit into {spec.duration_s:g} s")
+        return await super().plan(lab, target, spec)
 
     async def send_signal(self, lab: Lab, undo: ProcessUndo) -> None:
         times = int(undo["params"]["times"])
@@ -287,10 +287,10 @@ class RollingRestart(Restart):
     """A restart of one target after the other, each only when the one before has recovered, as a careful operator
     does."""
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ProcessUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
         row = await lab.pd_queries.find_store(target.service) or {}
         rate = calculate_usual_rate(await read_summaries(lab))
-        return {**await super().plan(lab, target, order), "leaders": row.get("leaders") or 0, "client_rate": rate}
+        return {**await super().plan(lab, target, spec), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:
         effect = await super().check_effect(lab, undo)

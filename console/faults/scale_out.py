@@ -26,10 +26,10 @@ from console.observe.instance_facts import InstanceFacts
 from .kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     LabT,
     MarkedUndo,
     NoEffectError,
-    Order,
     RevertUnderWayError,
     build_undo,
     finish_despite_cancel,
@@ -198,9 +198,9 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         )
 
 
-async def plan_join(lab: Lab, target: InstanceFacts, order: Order, address: str) -> JoinPlan:
+async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, address: str) -> JoinPlan:
     """Return what a store like the target needs to join, and what its revert needs. Raises PlatformError."""
-    if len(order.targets) > 1:
+    if len(spec.targets) > 1:
         raise PlatformError("one store joins at a time; name one target")
     stores = await _list_stores(lab)
     if tombstones := [str(store.id) for store in stores if store.state == TOMBSTONE_STATE]:
@@ -220,10 +220,10 @@ async def plan_join(lab: Lab, target: InstanceFacts, order: Order, address: str)
     replication = read_mapping(await pd_admin.ask(lab, "GET", "/config/replicate"))
     # With this setting PD refuses a store that has any label beyond the location labels.
     if str(replication.get("strictly-match-label")).lower() != "true":
-        labels = {**labels, STORE_LABEL: order.id}
+        labels = {**labels, STORE_LABEL: spec.id}
     return {
         **build_undo(target),
-        "id": order.id,
+        "id": spec.id,
         "address": address,
         "config": _format_config(await read_config(lab, target), labels),
         "pd": ",".join(endpoints),

@@ -12,8 +12,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from console.consistency.child import join_troubles, run_child, write_state
+from console.consistency.config import RunningClient
 from console.consistency.key_space import KeySpace, KeysRemainError
-from console.consistency.order import RunningClient
 from console.faults.lab import Lab, read_loop_time
 from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
 from console.model.own_process import allow_files_for
@@ -25,7 +25,7 @@ from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 
-from .order import LoadOrder, start_load_process
+from .config import LoadConfig, start_load_process
 from .traffic import Traffic
 
 TICK_S = 1.0
@@ -34,7 +34,7 @@ _log = logging.getLogger("chaos-console.load")
 
 
 class OwnLoadProcess:
-    """One load, from its order to the removal of its records.
+    """One load, from its start to the removal of its records.
 
     Args:
         tell: receives its state every second.
@@ -44,22 +44,22 @@ class OwnLoadProcess:
 
     def __init__(
         self,
-        order: LoadOrder,
+        config: LoadConfig,
         lab: Lab,
         db: Database,
         tell: Callable[[OwnLoadState], None] = write_state,
         client: RawClient | None = None,
-        start_second: Callable[[LoadOrder], RunningClient[OwnLoadState]] = start_load_process,
+        start_second: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process,
     ) -> None:
-        self._order = order
+        self._config = config
         self._db = db
         self._tell = tell
         self._start_second = start_second
-        self._keys = KeySpace(order, lab, db, client)
-        self._traffic = Traffic(self._keys.client, order, lambda: read_loop_time() * order.speed)
-        self._files = LoadFiles(Path(order.database).parent, order.lab)
+        self._keys = KeySpace(config, lab, db, client)
+        self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
+        self._files = LoadFiles(Path(config.database).parent, config.lab)
         self._process = identify_this_process()
-        self._state = OwnLoadState(order.run, LoadPhase.STARTING, order.workload, order.rate, order.through_sql)
+        self._state = OwnLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
         self._fault = ""  # the injection that is in force
         self._served = 0
         self._stop = asyncio.Event()
@@ -69,7 +69,7 @@ class OwnLoadProcess:
         listening = asyncio.create_task(commands.read())
         listening.add_done_callback(lambda _: self.stop())
         try:
-            await (self._run_second() if self._order.is_second else self._run_first())
+            await (self._run_second() if self._config.is_second else self._run_first())
         except (PlatformError, StorageError, OSError) as error:
             self._note_trouble(str(error))
         finally:
@@ -82,7 +82,7 @@ class OwnLoadProcess:
         self._stop.set()
 
     async def _run_second(self) -> None:
-        allow_files_for(self._order.threads)  # Through SQL each thread has a connection.
+        allow_files_for(self._config.threads)  # Through SQL each thread has a connection.
         self._report(LoadPhase.RUNNING)
         await self._run_until_stopped(self._traffic.run())
 
@@ -98,7 +98,7 @@ class OwnLoadProcess:
                 self._report(LoadPhase.FINISHING)
                 await self._remove_records()
         finally:
-            self._files.remove_all(self._order.run)
+            self._files.remove_all(self._config.run)
 
     async def _send_requests(self) -> None:
         await self._keys.create(with_bank=False)
@@ -122,7 +122,7 @@ class OwnLoadProcess:
             task.result()
 
     async def _remove_records(self) -> None:
-        row = {"lab": self._order.lab, "id": self._order.run, "operations": self._served, "keys_removed": True}
+        row = {"lab": self._config.lab, "id": self._config.run, "operations": self._served, "keys_removed": True}
         try:
             await self._keys.remove()
         except KeysRemainError as error:
@@ -133,7 +133,7 @@ class OwnLoadProcess:
     async def _keep_reporting(self) -> None:
         """A load that is paused is silent, as a frozen client is."""
         while True:
-            await asyncio.sleep(TICK_S / self._order.speed)
+            await asyncio.sleep(TICK_S / self._config.speed)
             if not self._traffic.is_paused and self._traffic.counted_s >= TICK_S / 2:
                 tick = self._traffic.take_tick()
                 self._served += tick.count
@@ -142,7 +142,7 @@ class OwnLoadProcess:
     async def _obey_faults(self) -> None:
         while True:
             await asyncio.sleep(FAULT_POLL_S)
-            fault = self._files.read_fault(self._order.run)
+            fault = self._files.read_fault(self._config.run)
             if fault is None:
                 continue
             try:
@@ -159,9 +159,9 @@ class OwnLoadProcess:
 
     async def _add_client(self, fault: LoadFault) -> None:
         """Run a second client until the revert. It has ended when this returns, so it cannot outlive the records."""
-        records = 1 if fault.kind == FaultWord.HOT_KEYS else self._order.records
-        order = replace(self._order, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
-        second = self._start_second(order)
+        records = 1 if fault.kind == FaultWord.HOT_KEYS else self._config.records
+        config = replace(self._config, is_second=True, threads=fault.threads, rate=fault.rate, records=records)
+        second = self._start_second(config)
 
         async def follow() -> None:
             async for state in second.follow_states():
@@ -174,7 +174,7 @@ class OwnLoadProcess:
             second.kill()
 
     async def _wait_for_revert(self, fault: LoadFault) -> None:
-        while self._files.read_fault(self._order.run) == fault:  # noqa: ASYNC110 - another process removes the file
+        while self._files.read_fault(self._config.run) == fault:  # noqa: ASYNC110 - another process removes the file
             await asyncio.sleep(FAULT_POLL_S)
 
     def _confirm_fault(self, injection: str) -> None:
@@ -183,7 +183,7 @@ class OwnLoadProcess:
 
     def _report(self, phase: LoadPhase, tick: LoadTick | None = None) -> None:
         self._state = replace(self._state, phase=phase, tick=tick, number=self._state.number + 1)
-        if not self._order.is_second:
+        if not self._config.is_second:
             self._write_heartbeat()
         self._tell(self._state)
 
@@ -192,11 +192,11 @@ class OwnLoadProcess:
             self._files.write_heartbeat(Heartbeat(self._process, self._state, self._fault))
 
     def _note_trouble(self, text: str) -> None:
-        _log.warning("load %s: %s", self._order.run, text)
+        _log.warning("load %s: %s", self._config.run, text)
         self._state = replace(self._state, trouble=join_troubles(self._state.trouble, text))
 
 
 if __name__ == "__main__":
     run_child(
-        LoadOrder, OwnLoadProcess, lambda order, trouble: OwnLoadState(order.run, LoadPhase.ENDED, trouble=trouble)
+        LoadConfig, OwnLoadProcess, lambda config, trouble: OwnLoadState(config.run, LoadPhase.ENDED, trouble=trouble)
     )

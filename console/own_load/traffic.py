@@ -18,7 +18,7 @@ from console.model.own_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTic
 from console.model.platform import PlatformError
 from console.tikv.raw_client import RawResult
 
-from .order import LoadOrder
+from .config import LoadConfig
 
 ZIPF_EXPONENT = 0.99  # YCSB's
 FIRST_RETRY_S = 0.002
@@ -40,14 +40,14 @@ class Traffic:
         now: The session's clock, which a simulation may speed up.
     """
 
-    def __init__(self, client: RecordClient, order: LoadOrder, now: Callable[[], float]) -> None:
+    def __init__(self, client: RecordClient, config: LoadConfig, now: Callable[[], float]) -> None:
         self._client = client
-        self._order = order
+        self._config = config
         self._now = now
-        self._random = Random(f"{order.run} {order.is_second}")
+        self._random = Random(f"{config.run} {config.is_second}")
         # The records go round the ranges, so that each has popular ones.
-        self._keys = [format_prefix(n % order.parts, order.run) + b"user%d" % n for n in range(order.records)]
-        self._weights = list(accumulate(1 / rank**ZIPF_EXPONENT for rank in range(1, order.records + 1)))
+        self._keys = [format_prefix(n % config.parts, config.run) + b"user%d" % n for n in range(config.records)]
+        self._weights = list(accumulate(1 / rank**ZIPF_EXPONENT for rank in range(1, config.records + 1)))
         self._may_send = asyncio.Event()
         self._may_send.set()
         self._resumed_at = now()
@@ -105,17 +105,17 @@ class Traffic:
     async def run(self) -> None:
         """Send requests until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for thread in range(self._order.threads):
+            for thread in range(self._config.threads):
                 group.create_task(self._run_thread(thread))
 
     async def _run_thread(self, thread: int) -> None:
-        order = self._order
-        period_s = order.threads / order.rate if order.rate else 0.0
-        due = self._now() + period_s * thread / order.threads
+        config = self._config
+        period_s = config.threads / config.rate if config.rate else 0.0
+        due = self._now() + period_s * thread / config.threads
         while True:
-            await asyncio.sleep(max(0.0, due - self._now()) / order.speed)
+            await asyncio.sleep(max(0.0, due - self._now()) / config.speed)
             (key,) = self._random.choices(self._keys, cum_weights=self._weights)
-            await self._serve(key, is_read=self._random.random() < READ_SHARE_BY_WORKLOAD[order.workload])
+            await self._serve(key, is_read=self._random.random() < READ_SHARE_BY_WORKLOAD[config.workload])
             due += period_s
             late_s = self._now() - due
             if period_s and late_s > period_s:  # The turns that it has missed are not made up for.
@@ -135,7 +135,7 @@ class Traffic:
                 self._count += 1
                 self._spent_s += waited_s
                 return
-            if may_give_up and waited_s / self._order.speed >= GIVE_UP_S:
+            if may_give_up and waited_s / self._config.speed >= GIVE_UP_S:
                 raise PlatformError(f"its records could not be written ({result.error})")
             if waited_s >= GIVE_UP_S * (errors + 1):
                 errors += 1

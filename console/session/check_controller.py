@@ -8,15 +8,15 @@ from collections.abc import Callable
 import msgspec
 from msgspec.structs import replace
 
-from console.consistency.consent import count_ranges, preview_check
-from console.consistency.order import (
+from console.consistency.config import (
     CONCLUDE_LINE,
     RunningClient,
-    build_order,
+    build_config,
     create_run_name,
     remove_abandoned_keys,
     remove_old_histories,
 )
+from console.consistency.consent import count_ranges, preview_check
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import (
     CheckPhase,
@@ -100,9 +100,9 @@ class CheckController:
         run = create_run_name(actor.lab, clock.wall())
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            order = build_order(actor.lab, actor.db.path, components.settings, run, parts)
-            order = replace(
-                order,
+            config = build_config(actor.lab, actor.db.path, components.settings, run, parts)
+            config = replace(
+                config,
                 zero=clock.zero,
                 speed=clock.speed,
                 stale_reads=request.stale_reads,
@@ -114,7 +114,7 @@ class CheckController:
             database = {"database": format_database(run)} if preview.through_sql else {}
             await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
             await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
-            self._process = await asyncio.to_thread(components.start_recorder, order)
+            self._process = await asyncio.to_thread(components.start_recorder, config)
         except (PlatformError, OSError) as error:
             return f"the recorder did not start: {error}"
         self._has_begun.clear()

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import msgspec
 
-from console.consistency.order import CheckOrder, RunningClient, start_check_process
+from console.consistency.config import CheckConfig, RunningClient, start_check_process
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.model.consistency import CheckState
@@ -16,7 +16,7 @@ from console.model.own_load import OwnLoadState
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
-from console.own_load.order import LoadOrder, start_load_process
+from console.own_load.config import LoadConfig, start_load_process
 from console.settings import Settings
 from console.storage import Database
 
@@ -61,8 +61,8 @@ class SessionResources:
     embedded: bool = False  # the cluster is simulated within this process, and ends with it
     keeps_history: bool = True  # whether it writes tickets; a short command leaves that to the open console
     is_short: bool = False  # it ends within seconds, and so does not begin to read from the stores
-    start_recorder: Callable[[CheckOrder], RunningClient[CheckState]] = start_check_process
-    start_load: Callable[[LoadOrder], RunningClient[OwnLoadState]] = start_load_process
+    start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
+    start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 
     def build_audit_data(self) -> dict[str, object]:

@@ -9,8 +9,8 @@ from collections.abc import Callable
 import msgspec
 from msgspec.structs import asdict, replace
 
+from console.consistency.config import RunningClient, build_config, create_run_name
 from console.consistency.consent import count_ranges
-from console.consistency.order import RunningClient, build_order, create_run_name
 from console.faults.own_load import read_own_load
 from console.faults.watchdog_process import LOG_NAME
 from console.model.consistency import CheckPreview, format_database
@@ -19,7 +19,7 @@ from console.model.own_load import LOAD_RUN_SUFFIX, LoadPhase, LoadRequest, OwnL
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
-from console.own_load.order import LoadOrder, count_threads, preview_load
+from console.own_load.config import LoadConfig, count_threads, preview_load
 from console.storage.load_files import LoadFiles
 
 from .check_controller import end_with_session, remove_dead_keys
@@ -92,14 +92,14 @@ class LoadController:
                     await actor.record_action("refused", kind="load", code="LOAD", why=preview.refusal)
                 raise LoadRefusedError(preview.refusal)
             await self.stop()
-            order = await self._start_process(request, preview)
+            config = await self._start_process(request, preview)
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
             raise LoadFailedError(self.state.trouble or "it was stopped")
-        way = "through SQL in a database of its own" if order.through_sql else "on raw keys of its own"
-        return f"{describe_workload(order.workload, order.rate)}, {way}"
+        way = "through SQL in a database of its own" if config.through_sql else "on raw keys of its own"
+        return f"{describe_workload(config.workload, config.rate)}, {way}"
 
-    async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadOrder:
+    async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadConfig:
         through_sql = preview.through_sql
         components = self._components
         actor = components.actor
@@ -109,20 +109,20 @@ class LoadController:
         run = create_run_name(actor.lab, components.clock.wall()) + LOAD_RUN_SUFFIX
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            common = build_order(actor.lab, actor.db.path, components.settings, run, parts)
+            common = build_config(actor.lab, actor.db.path, components.settings, run, parts)
             common = replace(
                 common, speed=components.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
             )
-            order = LoadOrder(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
+            config = LoadConfig(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
             database = {"database": format_database(run)} if through_sql else {}
             await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
-            self._process = await asyncio.to_thread(components.start_load, order)
+            self._process = await asyncio.to_thread(components.start_load, config)
         except (PlatformError, OSError) as error:
             raise LoadFailedError(f"its process did not start: {error}") from error
         self._has_begun.clear()
         self._pass_on(OwnLoadState(run, LoadPhase.STARTING, workload, rate, through_sql))
         self._following = asyncio.create_task(self._follow(self._process), name="own load")
-        return order
+        return config
 
     async def _follow(self, process: RunningClient[OwnLoadState]) -> None:
         try:

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from console.consistency.order import remove_abandoned_keys
+from console.consistency.config import remove_abandoned_keys
 from console.faults import revert_procedure
 from console.faults.lab import Lab
 from console.faults.platform import describe_sweep, find_platform, get_platform

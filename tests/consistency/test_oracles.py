@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from console.consistency import recorder
-from console.consistency.order import CONCLUDE_LINE, build_order
+from console.consistency.config import CONCLUDE_LINE, build_order
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder

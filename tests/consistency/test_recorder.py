@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from console.consistency import keys, recorder
-from console.consistency.order import build_order
+from console.consistency.config import build_order
 from console.demo.tape.virtual_session import (
     SETTLE_S,
     LoopClock,

@@ -11,14 +11,14 @@ import pytest
 from msgspec.structs import asdict, replace
 
 from console.consistency import recorder
+from console.consistency.config import CheckConfig, build_config
 from console.consistency.keys import split_ranges
-from console.consistency.order import CheckOrder, build_order
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldLoad, WorldRawClient, WorldRecorder
 from console.model.consistency import Ending, Verdict
 from console.model.own_load import LoadPhase
-from console.own_load.order import LoadOrder
+from console.own_load.config import LoadConfig
 from console.settings import Settings
 from console.storage import Database
 from console.storage.check_keys import add_keys
@@ -42,8 +42,8 @@ def run_in_world(play: Callable[[WorldLab], Awaitable[Any]]) -> Any:
     return run_in_virtual_time(advance_meanwhile())
 
 
-def order_check(lab: WorldLab, db: Database) -> CheckOrder:
-    return replace(build_order(lab, db.path, Settings(), "run", 3), cluster_id=str(lab.world.pd.id))
+def order_check(lab: WorldLab, db: Database) -> CheckConfig:
+    return replace(build_config(lab, db.path, Settings(), "run", 3), cluster_id=str(lab.world.pd.id))
 
 
 def replace_cluster(lab: WorldLab) -> None:
@@ -65,7 +65,7 @@ def test_a_writer_ends_with_one_line_and_no_verdict(
             while (await anext(states)).analysis.checked < 30:
                 continue
         else:
-            states = WorldLoad(lab, db, LoadOrder(**asdict(order_check(lab, db)), rate=20, records=9)).follow_states()
+            states = WorldLoad(lab, db, LoadConfig(**asdict(order_check(lab, db)), rate=20, records=9)).follow_states()
             while (await anext(states)).phase is not LoadPhase.RUNNING:
                 continue
         replace_cluster(lab)
@@ -83,11 +83,11 @@ def test_a_writer_ends_with_one_line_and_no_verdict(
 def test_keys_of_a_dead_check_are_not_removed_from_another_cluster(tmp_path: Path) -> None:
     async def play(lab: WorldLab) -> None:
         db = Database.open_in_memory(tmp_path)
-        order = replace(order_check(lab, db), only_removes=True)
-        await add_keys(db, order.lab, order.run, order.parts, order.cluster_id)
+        config = replace(order_check(lab, db), only_removes=True)
+        await add_keys(db, config.lab, config.run, config.parts, config.cluster_id)
         replace_cluster(lab)
         lab.world.raw.committed[b"chaos-console-check.00.run.r1."] = b"1"
-        last = [state async for state in WorldRecorder(lab, db, order).follow_states()][-1]
+        last = [state async for state in WorldRecorder(lab, db, config).follow_states()][-1]
         assert (last.is_cluster_gone, len(lab.world.raw.committed)) == (True, 1)
         assert not await db.fetch_rows("SELECT 1 FROM check_keys")
         await db.close()

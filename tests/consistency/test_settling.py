@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from console.consistency.config import build_order
 from console.consistency.oracles.settling import SettlingChecker
-from console.consistency.order import build_order
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.oracles import OracleResult
 from console.settings import Settings

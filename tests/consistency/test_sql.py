@@ -15,10 +15,10 @@ import aiomysql
 import msgspec
 import pytest
 
+from console.consistency.config import build_order
 from console.consistency.consent import preview_check
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError
-from console.consistency.order import build_order
 from console.consistency.sql_client import SqlClient
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab

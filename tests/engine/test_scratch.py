@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.faults.scratch import lifecycle
 from console.faults.scratch.evidence import read_destroyed_logs
@@ -61,7 +61,7 @@ async def test_a_store_is_ruined_in_each_way_and_nothing_remains(image: str, mon
         volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
         for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
-            undo = await kind.plan(lab, store, Order("test", {"seconds": 0.1, "table": 0}, 60))
+            undo = await kind.plan(lab, store, InjectionSpec("test", {"seconds": 0.1, "table": 0}, 60))
             await kind.apply(lab, undo)
             effect = await kind.check_effect(lab, undo)
         assert "64 bytes of raft-engine/1.raftlog" in effect

@@ -13,7 +13,7 @@ from console.experiments import library
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, StoreMetrics
 from console.model.experiment import Experiment, Status
@@ -269,5 +269,5 @@ def test_chaos_run_says_that_it_measures_no_peak() -> None:
 @pytest.mark.parametrize(("rate", "target"), [(0, 0), (0.4, 1), (1, 1), (5400, 5400), (5400.2, 5401)])
 def test_a_rate_is_a_target_and_never_all_it_can(rate: float, target: int) -> None:
     """go-ycsb reads whole numbers, and takes 0 for no limit."""
-    order = Order("x", {"threads": 128, "rate": rate}, 60)
-    assert Overload().build_properties(order) == ["threadcount=128", f"target={target}"]
+    spec = InjectionSpec("x", {"threads": 128, "rate": rate}, 60)
+    assert Overload().build_properties(spec) == ["threadcount=128", f"target={target}"]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 
 from .fixtures import KINDS, Hand
 
@@ -46,7 +46,7 @@ async def test_the_group_of_the_target_is_found(
     lab = hand.actor.lab
     assert [(await KINDS[kind].check_availability(lab)).ok for kind in ("cpu-stress", "disk-slow")] == [True, True]
     target = next(c for c in await lab.list_instances() if c.service == "tikv1")
-    undo = await KINDS["cpu-stress"].plan(lab, target, Order("test", {"workers": 2}, 60))
+    undo = await KINDS["cpu-stress"].plan(lab, target, InjectionSpec("test", {"workers": 2}, 60))
     assert undo.get("members") == (members and members.format(target.id))
 
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.sim.server import SimServer
@@ -46,7 +46,7 @@ async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLa
     """Podman does not say which addresses were fixed, so each counts as fixed."""
     lab = labs[0]
     target = next(c for c in await lab.list_instances() if c.service == "tikv1")
-    undo = await KINDS["partition"].plan(lab, target, Order("partition", {}, 10.0))
+    undo = await KINDS["partition"].plan(lab, target, InjectionSpec("partition", {}, 10.0))
     (network, endpoint), *_ = undo["networks"].items()
     assert endpoint["ipv4"] == target.networks[network]["IPAddress"]
     assert f"--ip {endpoint['ipv4']} {network}" in KINDS["partition"].describe_revert(undo)
@@ -54,5 +54,5 @@ async def test_a_container_gets_its_address_back(labs: tuple[DockerLab, DockerLa
 
 async def test_busy_loops_join_the_control_group_that_podman_made(labs: tuple[DockerLab, DockerLab]) -> None:
     target = next(c for c in await labs[0].list_instances() if c.service == "tikv1")
-    undo = await KINDS["cpu-stress"].plan(labs[0], target, Order("stress", {"workers": 1}, 10.0))
+    undo = await KINDS["cpu-stress"].plan(labs[0], target, InjectionSpec("stress", {"workers": 1}, 10.0))
     assert undo["group"] == f"/libpod_parent/libpod-{target.id}"

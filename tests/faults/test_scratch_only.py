@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.scratch import record as records
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.model.platform import PlatformError
@@ -35,6 +35,6 @@ async def test_only_the_containers_that_the_console_has_made_count(
     containers = {c.service: c for c in await lab.list_instances()}
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
     record = replace(record, instances=tuple(ids))
-    assert (await kind.plan(lab, containers["tikv0"], Order("a", {}, 1)))["lab"] == lab.project
+    assert (await kind.plan(lab, containers["tikv0"], InjectionSpec("a", {}, 1)))["lab"] == lab.project
     with pytest.raises(PlatformError, match="none of the stores"):
-        await kind.plan(lab, containers["tikv1"], Order("a", {}, 1))
+        await kind.plan(lab, containers["tikv1"], InjectionSpec("a", {}, 1))

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.model.cluster import Cluster
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.platforms.docker.engine import Engine, EngineError, find_endpoints
@@ -151,10 +151,10 @@ async def test_a_cut_leaves_out_no_peer_on_another_host(hosts: TwoHosts) -> None
     lab = await DockerLab.create(map(Engine, find_endpoints(hosts.address)), hosts.project)
     found = {c.service: c for c in await lab.list_instances()}
     await lab.disconnect()
-    peers, order = [found["tikv2"], replace(found["tikv1"], networks={})], Order("cut", {}, 10.0)
+    peers, spec = [found["tikv2"], replace(found["tikv1"], networks={})], InjectionSpec("cut", {}, 10.0)
     with pytest.raises(EngineError, match="tikv1 on b, whose address is unknown"):
-        list_addresses(found["tikv0"], peers, order)
-    assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, order)
+        list_addresses(found["tikv0"], peers, spec)
+    assert "192.0.2.7" in list_addresses(replace(found["tikv0"], extra_hosts={"tikv1": "192.0.2.7"}), peers, spec)
 
 
 @pytest.mark.thorough

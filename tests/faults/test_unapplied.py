@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from console.faults import revert_procedure
-from console.faults.kind import FaultKind, Order, TargetGoneError
+from console.faults.kind import FaultKind, InjectionSpec, TargetGoneError
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
@@ -36,7 +36,9 @@ async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> N
         target = was[2]["leader"] if name == "leader-transfer" else TARGET_BY_ROLE[kind.spec.targets[0].value]
         params = {p.name: p.default for p in kind.spec.params} | bed.params.get(name, {})
         try:
-            undo = await kind.plan(lab, next(b for b in boxes if b.service == target), Order(name, params, 60, boxes))
+            undo = await kind.plan(
+                lab, next(b for b in boxes if b.service == target), InjectionSpec(name, params, 60, boxes)
+            )
             await kind.revert(lab, undo)
         except TargetGoneError as gone:
             return str(gone)

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from console.cli.doctor import _check_platform
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.model.component import Role
 from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -211,6 +211,6 @@ async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -
 async def test_a_clock_is_read_through_a_tunnel(lab: KubeLab, kube: KubeServer) -> None:
     kube.denied.add("get pods/proxy")
     member = next(p for p in await lab.list_instances() if p.name == "pd0")
-    undo = await PodClockSkew().plan(lab, member, Order("test", {"offset": 600}, 60))
+    undo = await PodClockSkew().plan(lab, member, InjectionSpec("test", {"offset": 600}, 60))
     await PodClockSkew().apply(lab, undo)
     assert "ahead" in await PodClockSkew().check_effect(lab, undo)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.checks import NEEDED_RIGHTS, OBJECT_KINDS, PROXY_RIGHTS, Right, check_all
 from console.platforms.kubernetes.lab import KubeLab
@@ -68,7 +68,7 @@ async def test_what_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> Non
     store = next(p for p in await lab.list_instances() if p.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
-        await KubePlatform().kinds[kind].plan(lab, managed, Order("test", {}, 60))
+        await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", {}, 60))
 
 
 async def test_no_chaos_mesh(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.platforms.processes import held_fault
 from console.platforms.processes.local_choice import find_local_lab
@@ -52,7 +52,7 @@ async def test_it_ends_without_the_console(servers: StandIns, monkeypatch: pytes
     lab = await find_local_lab(servers.id, NO_TLS)
     listed = await lab.list_instances()
     kind = load_platform("processes").kinds["disk-hang"]
-    await kind.apply(lab, await kind.plan(lab, listed[0], Order(f"{time.time_ns():x}"[-8:], {}, 3, listed)))
+    await kind.apply(lab, await kind.plan(lab, listed[0], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 3, listed)))
     await lab.disconnect()
     wait_until(lambda: is_traced(servers, "pd0"))
     wait_until(lambda: not is_traced(servers, "pd0"))

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.platforms.processes import held_fault
 from console.platforms.processes.local_choice import find_local_lab
@@ -96,7 +96,7 @@ async def test_a_partition_ends_without_the_console(
     servers.start()
     groups, lab = read_groups(servers), await find_local_lab(servers.id, NO_TLS)
     listed, kind = await lab.list_instances(), load_platform("processes").kinds["partition"]
-    undo = await kind.plan(lab, listed[1], Order(f"{time.time_ns():x}"[-8:], {}, 4, listed))
+    undo = await kind.plan(lab, listed[1], InjectionSpec(f"{time.time_ns():x}"[-8:], {}, 4, listed))
     await kind.apply(lab, undo)
     assert not is_listening(servers.address["tikv0"])
     if not has_timer:

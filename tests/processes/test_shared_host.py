@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from console.cli.main import run
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
 from console.platforms.processes import process_settings
@@ -99,8 +99,8 @@ async def plan_fault(lab: LocalLab, word: str, **params: float) -> dict:
     """Return the plan of a fault on tikv0 as the journal would give it back."""
     listed = await lab.list_instances()
     target = next(c for c in listed if c.service == "tikv0")
-    order = Order(uuid.uuid4().hex[:8], params, 30, listed)
-    return json.loads(json.dumps(await load_platform("processes").kinds[word].plan(lab, target, order)))
+    spec = InjectionSpec(uuid.uuid4().hex[:8], params, 30, listed)
+    return json.loads(json.dumps(await load_platform("processes").kinds[word].plan(lab, target, spec)))
 
 
 async def kill_store(lab: LocalLab) -> dict:

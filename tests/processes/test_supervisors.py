@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.platform import PlatformError
@@ -207,7 +207,7 @@ async def test_a_limit_where_version_2_does_not_hand_the_controller_down(
     kind = load_platform("processes").kinds["cpu"]
     target = InstanceFacts("store@db1:20160", "tikv0", "tikv0", Role.STORE, "lab", pid=7)
     try:
-        await kind.apply_on(Recorder(), await kind.plan(None, target, Order("0a", {"percent": 50}, 30)))
+        await kind.apply_on(Recorder(), await kind.plan(None, target, InjectionSpec("0a", {"percent": 50}, 30)))
     except PlatformError as error:
         results.append(str(error))
     assert expected in results[0]

@@ -16,7 +16,7 @@ import psutil
 import pytest
 import yaml
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
@@ -246,7 +246,7 @@ async def test_the_timer_of_a_host_ends_a_fault(hosts: StandIns, monkeypatch: py
     monkeypatch.setattr(tiup, "TIMER_MARGIN_S", 0)
     lab, kind = tiup.TiupLab(find_cluster_folder("lab"), Settings()), load_platform("processes").kinds[word]
     listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 4, listed))
+    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, 4, listed))
     await kind.apply(lab, undo)
     await kind.check_effect(lab, undo)
     await lab.disconnect()
@@ -261,7 +261,7 @@ async def test_a_stop_that_has_not_ended_keeps_its_timer_and_is_finished_by_the_
     lab = tiup.TiupLab(find_cluster_folder("lab"), Settings())
     kind = load_platform("processes").kinds["stop"]
     listed = await lab.list_instances()
-    undo = await kind.plan(lab, listed[-1], Order(hosts.id[:8], {"grace": 5}, 60, listed))
+    undo = await kind.plan(lab, listed[-1], InjectionSpec(hosts.id[:8], {"grace": 5}, 60, listed))
     slow = hosts.find("tikv2")
     slow.suspend()
     await lab.begin_signal(undo)

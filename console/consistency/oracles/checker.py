@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import ClassVar
 
-from console.consistency.order import CheckOrder
+from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
 from console.model.oracles import Oracle, OracleResult
 from console.tikv.raw_client import RawClient
@@ -26,8 +26,8 @@ class Checker(ABC):
 
     oracle: ClassVar[Oracle]
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        self._order = order
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        self._config = config
         self._lab = lab
         self._clients = clients
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from console.consistency.order import CheckOrder
+from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
@@ -22,18 +22,18 @@ MAX_MESSAGE_LENGTH = 400
 
 
 class CompositeChecker:
-    """The oracles that an order asks for. One that cannot test says why, and stops no other."""
+    """The oracles that a configuration asks for. One that cannot test says why, and stops no other."""
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        self._order = order
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        self._config = config
         self._clients = clients
-        self._checkers = [checker(order, lab, clients) for checker in CHECKERS if checker.oracle in order.oracles]
+        self._checkers = [checker(config, lab, clients) for checker in CHECKERS if checker.oracle in config.oracles]
         self._obstacles: dict[Oracle, str] = {}
 
     async def prepare(self) -> None:
         """Let each oracle note the state before the faults."""
         for checker in self._checkers:
-            if checker.oracle.needs_raw_keys and self._order.through_sql:
+            if checker.oracle.needs_raw_keys and self._config.through_sql:
                 self._obstacles[checker.oracle] = "it needs raw keys, and this check goes through TiDB"
                 continue
             try:

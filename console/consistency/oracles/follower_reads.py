@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 
+from console.consistency.config import CheckConfig
 from console.consistency.keys import format_prefix
-from console.consistency.order import CheckOrder
 from console.faults.lab import Lab
 from console.model.consistency import MIN_TESTED_OPERATIONS, Ending
 from console.model.oracles import Oracle, OracleResult
@@ -27,19 +27,19 @@ class FollowerReadChecker(Checker):
 
     oracle = Oracle.FOLLOWER_READS
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        super().__init__(order, lab, clients)
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(config, lab, clients)
         self._read_count = 0
         self._violation_count = 0
         self._first_violation = ""
 
     async def watch(self) -> None:
-        await asyncio.gather(*map(self._keep_writing, range(self._order.parts)))
+        await asyncio.gather(*map(self._keep_writing, range(self._config.parts)))
 
     async def _keep_writing(self, part: int) -> None:
         # No key is written twice, so a write with an unknown outcome cannot hide a later one.
         for number in itertools.count():
-            await self._write_and_read(format_prefix(part, self._order.run) + b"follower.%d" % number, b"%d" % number)
+            await self._write_and_read(format_prefix(part, self._config.run) + b"follower.%d" % number, b"%d" % number)
             await asyncio.sleep(PERIOD_S)
 
     async def _write_and_read(self, key: bytes, value: bytes) -> None:

@@ -12,8 +12,8 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 
 from console.boundary.shapes import read_list, read_mapping
+from console.consistency.config import CheckConfig
 from console.consistency.keys import RETRY_S, format_prefix
-from console.consistency.order import CheckOrder
 from console.faults.lab import Lab, read_loop_time
 from console.faults.pd import admin as pd_admin
 from console.model.consistency import Ending
@@ -48,12 +48,12 @@ class ReplicaChecker(Checker):
 
     oracle = Oracle.REPLICAS
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        super().__init__(order, lab, clients)
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(config, lab, clients)
         self._ballast: dict[bytes, Checksum] = {}  # by prefix
 
     async def prepare(self) -> None:
-        prefixes = [format_prefix(part, self._order.run) + b"ballast." for part in range(self._order.parts)]
+        prefixes = [format_prefix(part, self._config.run) + b"ballast." for part in range(self._config.parts)]
         if not all(await asyncio.gather(*map(self._write_ballast, prefixes))):
             raise PlatformError(f"the ballast could not be written within {WRITE_TIMEOUT_S:g} s")
         for prefix in prefixes:

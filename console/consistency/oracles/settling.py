@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 
 from console.boundary.shapes import read_list, read_mapping
-from console.consistency.order import CheckOrder
+from console.consistency.config import CheckConfig
 from console.faults.lab import Lab, read_loop_time
 from console.faults.pd import admin as pd_admin
 from console.model.finite_number import parse_whole
@@ -33,8 +33,8 @@ MAX_RESOLVED_AGE_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Order:
-    """PD's account of the order in its cluster at one moment."""
+class ClusterSnapshot:
+    """What PD reports of its cluster at one moment."""
 
     regions_by_check: dict[str, int]
     leaders_by_store: dict[str, int]
@@ -54,23 +54,23 @@ class SettlingChecker(Checker):
 
     oracle = Oracle.SETTLED
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        super().__init__(order, lab, clients)
-        self._before = _Order({}, {}, 0)
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(config, lab, clients)
+        self._before = ClusterSnapshot({}, {}, 0)
         self._follows_resolved = False
 
     async def prepare(self) -> None:
-        self._before = await self._read_order()
+        self._before = await self._read_config()
         self._follows_resolved = self._lab.read_wall() - convert_to_wall(self._before.resolved) < MAX_RESOLVED_AGE_S
 
     async def conclude(self) -> OracleResult:
         began = read_loop_time()
-        first: _Order | None = None
+        first: ClusterSnapshot | None = None
         while True:
-            waited_s = (read_loop_time() - began) * self._order.speed
-            is_late = waited_s >= self._order.settle_s
+            waited_s = (read_loop_time() - began) * self._config.speed
+            is_late = waited_s >= self._config.settle_s
             try:
-                now = await self._read_order()
+                now = await self._read_config()
             except PlatformError:
                 if is_late:
                     raise
@@ -79,15 +79,15 @@ class SettlingChecker(Checker):
                 troubles = self._list_troubles(now)
                 is_stuck = self._follows_resolved and now.resolved <= first.resolved
                 # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
-                if is_stuck and not (is_late and self._order.through_sql):
+                if is_stuck and not (is_late and self._config.through_sql):
                     troubles.append("the resolved timestamp stands still")
                 if not troubles:
                     return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_stuck=is_stuck))
                 if is_late:
                     return OracleResult(self.oracle, len(troubles), f"after {waited_s:.0f} s, {'; '.join(troubles)}")
-            await asyncio.sleep(POLL_S / self._order.speed)
+            await asyncio.sleep(POLL_S / self._config.speed)
 
-    def _list_troubles(self, now: _Order) -> list[str]:
+    def _list_troubles(self, now: ClusterSnapshot) -> list[str]:
         """Return the replicas and leaders that have not settled."""
         troubles = []
         for check, trouble in _TROUBLE_BY_CHECK.items():
@@ -107,7 +107,7 @@ class SettlingChecker(Checker):
             resolved = "was not measured: it stands still, as it does behind the lock of a transaction"
         return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved}"
 
-    async def _read_order(self) -> _Order:
+    async def _read_config(self) -> ClusterSnapshot:
         """Raises PlatformError."""
         counts = {check: await self._count_regions(check) for check in _TROUBLE_BY_CHECK}
         stores = await self._lab.pd_queries.list_stores()
@@ -122,7 +122,7 @@ class SettlingChecker(Checker):
             counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
         answer = await self._lab.pd.ask_any("GET", "/min-resolved-ts")
         resolved = read_mapping(answer.body).get("min_resolved_ts")
-        return _Order(counts, leaders, resolved if isinstance(resolved, int) else 0)
+        return ClusterSnapshot(counts, leaders, resolved if isinstance(resolved, int) else 0)
 
     async def _count_learners(self, stores: set[int]) -> int:
         """Return the learners on these stores. PD's own count includes every region with a replica on TiFlash."""

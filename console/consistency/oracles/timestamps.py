@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
-from console.consistency.order import CheckOrder
+from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.oracles import Oracle, OracleResult
@@ -35,8 +35,8 @@ class TimestampChecker(Checker):
 
     oracle = Oracle.TIMESTAMPS
 
-    def __init__(self, order: CheckOrder, lab: Lab, clients: OracleClients) -> None:
-        super().__init__(order, lab, clients)
+    def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
+        super().__init__(config, lab, clients)
         self._cluster_id = 0
         self._members: list[str] = []
         self._highest = _Answer(0, "")
@@ -47,7 +47,7 @@ class TimestampChecker(Checker):
         self._last_failure = "no member is known"
 
     async def prepare(self) -> None:
-        self._cluster_id = int(self._order.cluster_id or await ask_cluster_id(self._lab.pd))
+        self._cluster_id = int(self._config.cluster_id or await ask_cluster_id(self._lab.pd))
         self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
 
     async def watch(self) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeVar, cast
 
-from console.consistency.order import CheckOrder, RunningClient
+from console.consistency.config import CheckConfig, RunningClient
 from console.demo.guided_demo import GuidedDemo
 from console.demo.script import Script
 from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
@@ -26,7 +26,7 @@ from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.observe.regions import RegionSource
 from console.observe.supervised_source import run_meanwhile
-from console.own_load.order import LoadOrder
+from console.own_load.config import LoadConfig
 from console.session.components import SessionResources
 from console.session.live import Session
 from console.session.options import SIMULATED_STORES
@@ -186,16 +186,16 @@ async def open_virtual_session(
             await db.close()
 
 
-def _start_recorder(lab: WorldLab, db: Database, order: CheckOrder) -> RunningClient[CheckState]:
+def _start_recorder(lab: WorldLab, db: Database, config: CheckConfig) -> RunningClient[CheckState]:
     from .world_recorder import WorldRecorder  # it loads gRPC
 
-    return WorldRecorder(lab, db, order)
+    return WorldRecorder(lab, db, config)
 
 
-def _start_load(lab: WorldLab, db: Database, order: LoadOrder) -> RunningClient[OwnLoadState]:
+def _start_load(lab: WorldLab, db: Database, config: LoadConfig) -> RunningClient[OwnLoadState]:
     from .world_recorder import WorldLoad
 
-    return WorldLoad(lab, db, order)
+    return WorldLoad(lab, db, config)
 
 
 def get_world_lab(session: Session) -> WorldLab:

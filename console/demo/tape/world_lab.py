@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from console.faults.kind import Check, FaultKind, MarkedUndo, Order, build_undo, check_running
+from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, build_undo, check_running
 from console.faults.lab import ASK_TIMEOUT_S, Lab
 from console.faults.platform import Platform, load_platform
 from console.model.component import natural_sort_key
@@ -158,8 +158,8 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
         is_staged = self.spec.kind in ACT_BY_NAME
         return Availability(True) if is_staged else Availability(False, "it cannot be staged without an engine")
 
-    async def plan(self, lab: WorldLab, target: InstanceFacts, order: Order) -> _StagedUndo:
-        return {**build_undo(target), "id": order.id, "params": dict(order.params)}
+    async def plan(self, lab: WorldLab, target: InstanceFacts, spec: InjectionSpec) -> _StagedUndo:
+        return {**build_undo(target), "id": spec.id, "params": dict(spec.params)}
 
     async def apply(self, lab: WorldLab, undo: _StagedUndo) -> None:
         world = lab.advance_world()

@@ -10,14 +10,14 @@ from typing import Any, Generic, TypeVar
 from msgspec.structs import replace
 
 from console.consistency.child import Work
+from console.consistency.config import CheckConfig
 from console.consistency.oracles.checker import OracleClients
-from console.consistency.order import CheckOrder
 from console.consistency.process import CheckProcess
 from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckState
 from console.model.own_load import OwnLoadState
 from console.model.platform import PlatformError
-from console.own_load.order import LoadOrder
+from console.own_load.config import LoadConfig
 from console.own_load.process import OwnLoadProcess
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
@@ -136,9 +136,9 @@ class _WorldProcess(Generic[StateT]):
 class WorldRecorder(_WorldProcess[CheckState]):
     """A consistency check."""
 
-    def __init__(self, lab: WorldLab, db: Database, order: CheckOrder) -> None:
+    def __init__(self, lab: WorldLab, db: Database, config: CheckConfig) -> None:
         oracle_clients = OracleClients(WorldRawClient(lab), _WorldTimestampClient(lab))
-        super().__init__(lambda tell: CheckProcess(order, lab, db, tell, WorldRawClient(lab), oracle_clients))
+        super().__init__(lambda tell: CheckProcess(config, lab, db, tell, WorldRawClient(lab), oracle_clients))
 
     async def follow_states(self) -> AsyncIterator[CheckState]:
         """Yield its states until it has ended."""
@@ -149,6 +149,6 @@ class WorldRecorder(_WorldProcess[CheckState]):
 class WorldLoad(_WorldProcess[OwnLoadState]):
     """A load of the console's own."""
 
-    def __init__(self, lab: WorldLab, db: Database, order: LoadOrder) -> None:
+    def __init__(self, lab: WorldLab, db: Database, config: LoadConfig) -> None:
         start_second = partial(WorldLoad, lab, db)
-        super().__init__(lambda tell: OwnLoadProcess(order, lab, db, tell, WorldRawClient(lab), start_second))
+        super().__init__(lambda tell: OwnLoadProcess(config, lab, db, tell, WorldRawClient(lab), start_second))

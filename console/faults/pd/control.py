@@ -10,9 +10,9 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    Order,
     UndoT,
     build_undo,
     find_lost_effect,
@@ -86,12 +86,12 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 
     spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> TransferUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> TransferUndo:
         leader = await pd_admin.find_leader(lab)
         names = await lab.pd_queries.map_member_names()
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
-        running = [names.get(o.service, o.service) for o in order.others if o.role is Role.PD and o.running]
+        running = [names.get(o.service, o.service) for o in spec.others if o.role is Role.PD and o.running]
         others = sorted(n for n in running if n != leader)
         if not others:
             raise PlatformError("there is no other PD member to lead")
@@ -129,7 +129,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
 
     spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         number = await lab.pd_queries.find_store_id(target.service)
         if number in await list_evicted_stores(lab):
             raise PlatformError(f"the leaders of {target.service} are being evicted already, not by this console")
@@ -166,7 +166,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
         super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> InstanceUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> InstanceUndo:
         if await _is_running(lab, self._scheduler):
             raise PlatformError(f"PD runs {self._scheduler} already")
         return build_undo(target)
@@ -245,10 +245,10 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     ends_by_itself: ClassVar[bool] = True
     spec = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by("POST /config?ttlSecond=... with every schedule limit 0")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> ScheduleUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ScheduleUndo:
         before = await pd_admin.ask(lab, "GET", "/config/schedule")
         limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
-        return {**build_undo(target), "limits": limits, "seconds": int(order.duration_s) + EXTRA_LIFETIME_S}
+        return {**build_undo(target), "limits": limits, "seconds": int(spec.duration_s) + EXTRA_LIFETIME_S}
 
     async def apply(self, lab: Lab, undo: ScheduleUndo) -> None:
         zero = {f"schedule.{k}": 0 for k in undo["limits"]}
@@ -279,13 +279,13 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreLimitUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreLimitUndo:
         number = await lab.pd_queries.find_store_id(target.service)
         limits = await pd_admin.ask(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:
             raise PlatformError(f"PD gives no limits for store {number}, so they could not be restored")
-        return {**build_undo(target), "store": number, "before": before, "rate": order.params["rate"]}
+        return {**build_undo(target), "store": number, "before": before, "rate": spec.params["rate"]}
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:
@@ -307,8 +307,8 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def revert(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):
-            order = {"type": kind, "rate": undo["before"][kind]}
-            await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", order)
+            spec = {"type": kind, "rate": undo["before"][kind]}
+            await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", spec)
 
     def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
         return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > RATE_TOLERANCE]

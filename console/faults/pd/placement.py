@@ -9,7 +9,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffectError, Order, UndoT, build_undo, find_lost_effect
+from console.faults.kind import (
+    Check,
+    FaultKind,
+    InjectionSpec,
+    MarkedUndo,
+    NoEffectError,
+    UndoT,
+    build_undo,
+    find_lost_effect,
+)
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
@@ -65,14 +74,14 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
         f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
     )
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> RuleUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> RuleUndo:
         replicas = int(reduce_rules(await list_rules(lab))["replicas"])
         stores = await _count_candidate_stores(lab)
         if stores > replicas:
             raise PlatformError(
                 f"{stores} stores for {replicas} replicas: one could take another, and PD would copy data"
             )
-        return {**build_undo(target), "id": order.id, "replicas": replicas + 1, "stores": stores}
+        return {**build_undo(target), "id": spec.id, "replicas": replicas + 1, "stores": stores}
 
     async def apply(self, lab: Lab, undo: RuleUndo) -> None:
         rule = {"group_id": RULE_GROUP, "id": undo["id"], "start_key": "", "end_key": "", "role": "voter", "count": 1}
@@ -109,7 +118,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> LabelUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> LabelUndo:
         labels = (await lab.pd_queries.read_store_labels()).get(target.service) or {}
         key = next(
             (name for name in (*await lab.pd_queries.read_location_labels(), *sorted(labels)) if name in labels), None

@@ -19,9 +19,9 @@ from ..fault_catalogue import FAULTS
 from ..kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     MarkedUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     build_undo,
     check_running,
@@ -81,7 +81,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
             return Availability(False, NEEDS_SCRATCH, SCRATCH_REMEDY)
         return Availability(True)
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> DestructiveUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         record = await lab.find_scratch()
         if record is None:
             raise PlatformError(NEEDS_SCRATCH)
@@ -95,10 +95,10 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
             raise PlatformError(str(error)) from error
         return {
             **build_undo(target),
-            "id": order.id,
+            "id": spec.id,
             "lab": record.name,
             "generation": record.generation,
-            "params": dict(order.params),
+            "params": dict(spec.params),
         }
 
     async def apply(self, lab: Lab, undo: DestructiveUndo) -> None:
@@ -204,8 +204,8 @@ class DamagedFile(DestructiveFault):
 
     spec = FAULTS[FaultWord.DAMAGED_FILE].done_by(f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start")
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> DestructiveUndo:
-        undo = await super().plan(lab, target, order)
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
+        undo = await super().plan(lab, target, spec)
         if not await _run_script(lab, undo, self._choose_search(undo)):
             lacking = "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
             raise PlatformError(f"{target.service} has no {lacking}")

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.platform import DoctorCheck
 from console.model.component import Role
 from console.model.platform import PlatformError
@@ -159,7 +159,7 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[Doct
     async def try_kind(kind: ChaosFault) -> str:
         defaults = {p.name: p.default for p in kind.spec.params}
         try:
-            await kind.plan(lab, target, Order("doctor", defaults, TRIED_DURATION_S, pods))
+            await kind.plan(lab, target, InjectionSpec("doctor", defaults, TRIED_DURATION_S, pods))
         except PlatformError as error:
             return _NO_WEBHOOK if "failed calling webhook" in str(error) else str(error)
         return ""

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.boundary.shapes import read_mapping
 from console.faults.cluster_choice import build_choice_error, list_clusters
-from console.faults.kind import FaultKind, Order
+from console.faults.kind import FaultKind, InjectionSpec
 from console.faults.lab import Lab
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
@@ -37,17 +37,17 @@ from .namespace import KubePods, parse_kube_address
 class PodEviction(Eviction):
     """An eviction, unless the operator would remove its scheduler."""
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> StoreUndo:
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 removes every eviction that is not its own")
-        return await super().plan(lab, target, order)
+        return await super().plan(lab, target, spec)
 
 
 class PodMissingLabel(MissingLabel):
     """A missing label, unless the operator would set it again."""
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order) -> LabelUndo:
-        undo = await super().plan(lab, target, order)
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> LabelUndo:
+        undo = await super().plan(lab, target, spec)
         if target.labels.get(OPERATOR_2_LABEL) and undo["label"] in await lab.pd_queries.read_location_labels():
             raise PlatformError(f"TiDB Operator v2 sets the label {undo['label']} again from the node")
         return undo

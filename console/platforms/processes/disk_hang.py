@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from console.faults.disk_hang import HangUndo, describe_self_end, has_ended_itself, plan_self_end
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.process import ReturnPlan
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
@@ -36,14 +36,14 @@ class DiskHang(HostFault[HostHangUndo]):
     needs = ("root", "strace")
     spec = FAULTS[FaultWord.DISK_HANG].done_by("strace holds each fsync and fdatasync of the process")
 
-    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> HostHangUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> HostHangUndo:
         script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
         if (await lab.get_shell(target.host).run(script, as_root=True)).strip():
             raise PlatformError(f"a debugger or a tracer is attached to {target.service}, and there can be only one")
-        plan: HostHangUndo = {**self.plan_timer(target, order), **await plan_self_end(lab, target)}
+        plan: HostHangUndo = {**self.plan_timer(target, spec), **await plan_self_end(lab, target)}
         if "self_end" not in plan:
             return plan
-        return {**plan, **await lab.plan_signal(target, order, ends_process=True)}
+        return {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
 
     def build_helper(self, undo: HostHangUndo) -> str:
         return _HOLD_SYNCS.format(mark=_build_mark(undo), pid=undo["pid"], seconds=undo["seconds"])

@@ -9,10 +9,10 @@ from typing import ClassVar, NamedTuple, TypeVar, cast
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     MarkedUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     build_undo,
     check_running,
@@ -120,10 +120,10 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
                 return availability
         return Availability(True)
 
-    def plan_timer(self, target: InstanceFacts, order: Order) -> TimerPlan:
+    def plan_timer(self, target: InstanceFacts, spec: InjectionSpec) -> TimerPlan:
         """Return the part of a plan that all these faults have."""
-        seconds = int(order.duration_s) + TIMER_MARGIN_S
-        return {**build_undo(target), "id": order.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
+        seconds = int(spec.duration_s) + TIMER_MARGIN_S
+        return {**build_undo(target), "id": spec.id, "seconds": seconds, "hosts": [target.host], "pid": target.pid}
 
     @abstractmethod
     async def apply_on(self, shell: Shell, undo: HostUndoT) -> None:

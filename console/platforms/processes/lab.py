@@ -21,7 +21,7 @@ from typing import Any, Self
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.boundary.text_file import read_file
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.lab import Lab, ProcessControl
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.crash import LoggedEnd
@@ -113,7 +113,7 @@ class ProcessLab(Lab, ProcessControl):
         """Return a server by its id. Raises PlatformError."""
 
     @abstractmethod
-    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         """Return what the revert of a pause or an end needs. Raises PlatformError if it could not be reverted."""
 
     async def begin_signal(self, undo: SignalUndo) -> None:

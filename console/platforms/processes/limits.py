@@ -8,7 +8,7 @@ from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order, require_instance
+from console.faults.kind import InjectionSpec, require_instance
 from console.faults.process import ReturnPlan
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
@@ -93,7 +93,7 @@ class Limit(HostFault[LimitUndo]):
 
     slows_store: ClassVar[bool] = True
 
-    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> LimitUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> LimitUndo:
         word = FaultWord(self.spec.kind)
         files = _LIMIT_FILES[word]
         controller = files.v2.controller
@@ -111,9 +111,9 @@ class Limit(HostFault[LimitUndo]):
             raise PlatformError(f"the data of {target.service} is on no block device")
         if not _LIMIT_PATTERN.fullmatch(shown.get("before", "")):
             raise PlatformError(f"the present limit of {target.service} is not understood")
-        text = _format_limit(word, order, shown, is_v2=is_v2, is_alone=is_alone)
+        text = _format_limit(word, spec, shown, is_v2=is_v2, is_alone=is_alone)
         plan: LimitUndo = {
-            **self.plan_timer(target, order),
+            **self.plan_timer(target, spec),
             "home": home,
             "group": home,
             "file": files.v2.name if is_v2 else files.v1.name,
@@ -121,15 +121,15 @@ class Limit(HostFault[LimitUndo]):
             "before": shown.get("before") or text.no_limit,
         }
         if word is FaultWord.MEMORY:  # the limit may end the process
-            plan = {**plan, **await lab.plan_signal(target, order, ends_process=True)}
+            plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
         if is_alone:
             return plan
         if not is_v2:
-            return {**plan, "group": f"{home}/{NAME_PREFIX}{order.id}"}
-        if by_unit := _plan_unit_limit(plan, word, order, shown):
+            return {**plan, "group": f"{home}/{NAME_PREFIX}{spec.id}"}
+        if by_unit := _plan_unit_limit(plan, word, spec, shown):
             return by_unit
         if "giver" in shown:
-            return {**plan, "group": f"{check_group(shown['giver'])}/{NAME_PREFIX}{order.id}"}
+            return {**plan, "group": f"{check_group(shown['giver'])}/{NAME_PREFIX}{spec.id}"}
         if "known" not in shown:
             raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
         raise PlatformError(
@@ -192,7 +192,7 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -
     return blocks[0] if blocks else {}
 
 
-def _plan_unit_limit(plan: LimitUndo, word: FaultWord, order: Order, shown: dict[str, str]) -> LimitUndo | None:
+def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, shown: dict[str, str]) -> LimitUndo | None:
     """Return the plan for a service of the system that has only this process and no such limit; None for any other."""
     unit = find_unit(shown["group"])
     if unit is None or unit.manager_uid is not None or "systemd" not in shown or "known" not in shown:
@@ -200,11 +200,11 @@ def _plan_unit_limit(plan: LimitUndo, word: FaultWord, order: Order, shown: dict
     if shown["processes"] != "1" or not shown["group"].endswith(f"/{unit.name}") or word not in _UNIT_PROPERTIES:
         return None
     if word is FaultWord.CPU:
-        percent = max(1, round(order.params["percent"]))  # old versions take no fraction
+        percent = max(1, round(spec.params["percent"]))  # old versions take no fraction
         setting = f"{percent}%"
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
     else:
-        rate = int(order.params["kilobytes"] * 1024)
+        rate = int(spec.params["kilobytes"] * 1024)
         setting = f"/dev/block/{shown['disk']} {rate}"
         limit = f"{shown['disk']} wbps={rate}"
     return {
@@ -225,16 +225,18 @@ def _quote_file(undo: LimitUndo) -> str:
     return quote(f"{undo['group']}/{undo['file']}")
 
 
-def _format_limit(word: FaultWord, order: Order, shown: dict[str, str], *, is_v2: bool, is_alone: bool) -> _LimitText:
+def _format_limit(
+    word: FaultWord, spec: InjectionSpec, shown: dict[str, str], *, is_v2: bool, is_alone: bool
+) -> _LimitText:
     if word is FaultWord.CPU:
         own_period = parse_whole(shown.get("period")) if is_alone else None  # a new group has the default
         period = own_period or DEFAULT_PERIOD_US
-        quota = int(period * order.params["percent"] / 100)
+        quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if is_v2 else str(quota))
     if word is FaultWord.MEMORY:
-        return _LimitText(str(int(order.params["megabytes"]) << 20))
+        return _LimitText(str(int(spec.params["megabytes"]) << 20))
     disk = shown["disk"]
-    rate = int(order.params["kilobytes"] * 1024)
+    rate = int(spec.params["kilobytes"] * 1024)
     if is_v2:
         return _LimitText(f"{disk} wbps={rate}", f"{disk} wbps=max")
     return _LimitText(f"{disk} {rate}", f"{disk} 0")

@@ -16,7 +16,7 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.component import natural_sort_key
 from console.model.crash import SHUT_DOWN, SIGNAL_BASE, SILENT_END, LoggedEnd
@@ -270,23 +270,23 @@ class LocalLab(lab.ProcessLab):
             raise PlatformError(f"{target.service} is the store that scale-out has added, and leaves with that fault")
         return server
 
-    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
+    async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         server = await self.examine_target(target)
         if ends_process:
             try:
                 await self._check_return(server)
             except PlatformError as error:
                 raise PlatformError(f"{target.service} could not come back as it is: {error}; use pause") from error
-            self._check_playground(server, order)
+            self._check_playground(server, spec)
         plan: SignalPlan = {"server": msgspec.to_builtins(remove_secrets(server))}
         return {**plan, UNTIL_REVERTED: list(server.command)} if ends_process else plan
 
-    def _check_playground(self, target: LocalServer, order: Order) -> None:
+    def _check_playground(self, target: LocalServer, spec: InjectionSpec) -> None:
         """Raise PlatformError if a playground would end with these targets. It counts only its own children."""
         if target.playground is None or not target.is_child:
             return
         role = target.instance.role
-        ended = {target.instance.id, *(c.id for c in order.targets)}
+        ended = {target.instance.id, *(c.id for c in spec.targets)}
         kept = [
             s for key, s in self._census.servers.items() if key not in ended and s.is_child and s.process.find_process()
         ]

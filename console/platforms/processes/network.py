@@ -15,7 +15,7 @@ from shlex import quote
 from typing import NamedTuple, NotRequired, TypedDict
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order, list_cut_off
+from console.faults.kind import InjectionSpec, list_cut_off
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
@@ -119,15 +119,15 @@ class NetworkFault(HostFault[NetworkUndo]):
         super().__init__(FAULTS[word].done_by(mechanism, about=about))
         self.needs = ("root", "nftables", "queue") if word is FaultWord.LATENCY else ("root", "nftables")
 
-    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> NetworkUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> NetworkUndo:
         word = self.spec.kind
         is_cut = word in _CUT_FAULTS
-        others = list_cut_off(word, target, order) if is_cut else order.others
+        others = list_cut_off(word, target, spec) if is_cut else spec.others
         if not others:
             raise PlatformError(f"there is no server to cut {target.service} off from")
         # Only its maker's side of a connection tells whose it is, so each one is matched on the host that dials.
         is_one_way = word == FaultWord.ONE_WAY
-        is_inbound = is_one_way and order.params.get("direction") == Direction.INBOUND
+        is_inbound = is_one_way and spec.params.get("direction") == Direction.INBOUND
         pairs: list[tuple[InstanceFacts, Sequence[InstanceFacts]]] = []  # a sender, and the servers that it dials
         if not is_inbound:
             pairs.append((target, others))
@@ -138,16 +138,16 @@ class NetworkFault(HostFault[NetworkUndo]):
                 "host": sender.host,
                 "pid": sender.pid,
                 "dials": [address for peer in peers for address in lab.get_instance(peer.id).dialled],
-                "has_groups": await _check_groups(lab, sender, order.others),
+                "has_groups": await _check_groups(lab, sender, spec.others),
             }
             for sender, peers in pairs
         ]
         hosts = sorted({str(sender["host"]) for sender in senders})
         plan: NetworkUndo = {
-            **self.plan_timer(target, order),
+            **self.plan_timer(target, spec),
             "hosts": hosts,
             "senders": senders,
-            "params": dict(order.params),
+            "params": dict(spec.params),
         }
         if word == FaultWord.LATENCY:
             plan["new_tables"] = (await lab.get_shell(target.host).run(_LIST_NEW_TABLES, as_root=True)).split()

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.faults import process
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import FaultKind, Order
+from console.faults.kind import FaultKind, InjectionSpec
 from console.faults.lab import Lab, build_tls
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
@@ -48,8 +48,8 @@ class _ProcessHooks(process.SignalHooks):
         lab = _as_process_lab(lab)
         return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
 
-    async def plan(self, lab: Lab, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
-        return await _as_process_lab(lab).plan_signal(target, order, ends_process=ends_process)
+    async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
+        return await _as_process_lab(lab).plan_signal(target, spec, ends_process=ends_process)
 
     async def prepare_signal(self, lab: Lab, undo: SignalUndo) -> None:
         await require_same_process(_as_process_lab(lab), undo)

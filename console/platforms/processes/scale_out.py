@@ -12,7 +12,7 @@ import psutil
 from msgspec.structs import replace
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, plan_join
 from console.faults.scratch.record import choose_ports
 from console.model.fault import Availability
@@ -52,7 +52,7 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         reason = "TiUP keeps the list of this cluster's servers, and would not know of the new one"
         return Availability(False, reason, "use `tiup cluster scale-out` and `scale-in`, which the console follows")
 
-    async def plan(self, lab: ProcessLab, target: InstanceFacts, order: Order) -> ProcessJoinUndo:
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> ProcessJoinUndo:
         assert isinstance(lab, LocalLab)
         model = await lab.examine_target(target)
         place = os.path.dirname(model.instance.data.rstrip("/"))
@@ -64,8 +64,8 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
         host, _ = split_address(model.instance.dialled[0])
         status_host, _ = split_address(model.instance.status)
         ports = (await asyncio.to_thread(choose_ports, ScratchSpec()))["tikv0"]
-        join = await plan_join(lab, target, order, join_address(host, ports.client))
-        folder = os.path.join(place, f"{ADDED_STORE_PREFIX}{order.id}")
+        join = await plan_join(lab, target, spec, join_address(host, ports.client))
+        folder = os.path.join(place, f"{ADDED_STORE_PREFIX}{spec.id}")
         command = (
             model.command[0],
             f"--addr={join['address']}",

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.lab import Machine
 from console.faults.process import SignalPlan, SignalUndo
 from console.model.component import Role, natural_sort_key
@@ -176,8 +176,8 @@ class TiupLab(lab.ProcessLab):
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
-    async def plan_signal(self, target: InstanceFacts, order: Order, *, ends_process: bool) -> SignalPlan:
-        return {"id": order.id, "seconds": int(order.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
+    async def plan_signal(self, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
+        return {"id": spec.id, "seconds": int(spec.duration_s) + TIMER_MARGIN_S, "ends_process": ends_process}
 
     async def begin_signal(self, undo: SignalUndo) -> None:
         script = self._format(undo["container"], UNIT_SCRIPTS.start if undo["ends_process"] else _RESUME_UNIT)

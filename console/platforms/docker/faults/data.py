@@ -11,7 +11,7 @@ from typing import Any, ClassVar
 
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, MarkedUndo, NoEffectError, Order, build_undo
+from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, NoEffectError, build_undo
 from console.faults.pd import admin as pd_admin
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
@@ -46,13 +46,13 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> TwinUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> TwinUndo:
         row = await lab.pd_queries.find_store(target.service)
         if row is None or row["state"] != "Up":
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
         number = await lab.pd_queries.find_store_id(target.service)
         address = next(str(row["addr"]) for row in await lab.pd_queries.list_stores() if row["id"] == number)
-        return {**await second_container.plan_container(lab, target, order), "store": number, "address": address}
+        return {**await second_container.plan_container(lab, target, spec), "store": number, "address": address}
 
     async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
         await second_container.start_container(lab, undo, TWIN_ROLE, STORE_MEMORY_BYTES)
@@ -108,10 +108,10 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> MarkedUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MarkedUndo:
         if await LabCanaryAccess(lab).find_load_client() is None:
             raise EngineError("no load generator runs, and records can only be written through its client")
-        return {**build_undo(target), "id": order.id}
+        return {**build_undo(target), "id": spec.id}
 
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
         canary = Canary(undo["id"])

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from console.faults.disk_hang import HangUndo, describe_self_end, has_ended_itself, plan_self_end
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffectError, Order, build_undo, check_running, find_restart
+from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, build_undo, check_running, find_restart
 from console.model.fault import Availability
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
@@ -34,10 +34,10 @@ class DiskHang(FaultKind[DockerLab, ContainerHangUndo]):
             return Availability(False, f"the helper image {helper.HELPER_IMAGE} has no strace", helper.BUILD_IMAGE_HINT)
         return Availability(True)
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ContainerHangUndo:
-        seconds = int(order.duration_s + helper.EXTRA_LIFETIME_S)
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerHangUndo:
+        seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
         await helper.require_own_processes(lab, target)
-        return {**build_undo(target), "id": order.id, "seconds": seconds, **await plan_self_end(lab, target)}
+        return {**build_undo(target), "id": spec.id, "seconds": seconds, **await plan_self_end(lab, target)}
 
     async def apply(self, lab: DockerLab, undo: ContainerHangUndo) -> None:
         command = ("hold", undo["id"], str(undo["seconds"]), "hang", str(undo["seconds"]))

@@ -10,9 +10,9 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    Order,
     build_undo,
     check_running,
     find_lost_effect,
@@ -46,7 +46,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
 
     spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> PartitionUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.
         keeps_address = await lab.engine.is_podman()
         return {

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, FaultKind, NoEffectError, Order, find_lost_effect
+from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, find_lost_effect
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
@@ -25,13 +25,13 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
 
     slows_store: ClassVar[bool] = True
 
-    def build_properties(self, order: Order) -> list[str]:
+    def build_properties(self, spec: InjectionSpec) -> list[str]:
         """Return the go-ycsb properties that differ; the last one given wins."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> SecondContainerUndo:
-        undo = await second_container.plan_container(lab, target, order)
-        command = add_properties(undo["entrypoint"], undo["command"], self.build_properties(order))
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
+        undo = await second_container.plan_container(lab, target, spec)
+        command = add_properties(undo["entrypoint"], undo["command"], self.build_properties(spec))
         return {**undo, "command": command}
 
     async def apply(self, lab: DockerLab, undo: SecondContainerUndo) -> None:
@@ -82,8 +82,8 @@ class Overload(_SecondClient):
         "a second go-ycsb of the same image with many threads, and no target unless a rate is given"
     )
 
-    def build_properties(self, order: Order) -> list[str]:
-        return [f"threadcount={int(order.params['threads'])}", f"target={math.ceil(order.params['rate'])}"]
+    def build_properties(self, spec: InjectionSpec) -> list[str]:
+        return [f"threadcount={int(spec.params['threads'])}", f"target={math.ceil(spec.params['rate'])}"]
 
 
 class HotKeys(_SecondClient):
@@ -91,10 +91,10 @@ class HotKeys(_SecondClient):
 
     spec = FAULTS[FaultWord.HOT_KEYS].done_by("a second go-ycsb whose requests all go to one record")
 
-    def build_properties(self, order: Order) -> list[str]:
+    def build_properties(self, spec: InjectionSpec) -> list[str]:
         # go-ycsb's own hotspot takes a share of the records, whose keys are hashed, so it would load all regions.
         hot = ["recordcount=1", "insertstart=0", "insertcount=1", "requestdistribution=uniform"]
-        return [f"threadcount={int(order.params['threads'])}", "target=0", *hot]
+        return [f"threadcount={int(spec.params['threads'])}", "target=0", *hot]
 
 
 WORKLOAD_KINDS: tuple[FaultKind[DockerLab, SecondContainerUndo], ...] = (Overload(), HotKeys())

@@ -9,9 +9,9 @@ from console.faults.fault_catalogue import FAULTS, MIN_FREE_MB
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     UndoT,
     build_undo,
@@ -97,8 +97,8 @@ class CpuQuota(_LimitFault[CpuUndo]):
     slows_store: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> CpuUndo:
-        share = order.params["percent"] / 100
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
+        share = spec.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
             wanted = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
             before = {"NanoCpus": target.limits["NanoCpus"]}
@@ -165,11 +165,11 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
 
     spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> MemoryUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MemoryUndo:
         before = target.limits.get("Memory", 0)
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")
-        wanted = int(order.params["megabytes"]) * BYTES_PER_MIB
+        wanted = int(spec.params["megabytes"]) * BYTES_PER_MIB
         if wanted >= before:
             raise EngineError(f"{target.service} is limited to {before // BYTES_PER_MIB} MB already; ask for less")
         swap = target.limits.get("MemorySwap", 0) or before
@@ -231,8 +231,8 @@ class _HelperPlan(HelperUndo, closed=True):
     """The part of a plan that all faults of a helper have."""
 
 
-def _plan_helper(target: InstanceFacts, order: Order) -> _HelperPlan:
-    return {**build_undo(target), "id": order.id, "seconds": int(order.duration_s + helper.EXTRA_LIFETIME_S)}
+def _plan_helper(target: InstanceFacts, spec: InjectionSpec) -> _HelperPlan:
+    return {**build_undo(target), "id": spec.id, "seconds": int(spec.duration_s + helper.EXTRA_LIFETIME_S)}
 
 
 async def _find_control_group(lab: DockerLab, target: InstanceFacts) -> str:
@@ -275,11 +275,11 @@ class CpuStress(_HelperFault[StressUndo]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> StressUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> StressUndo:
         info = await lab.engine.read_info()
         group = await _find_control_group(lab, target)
-        undo = _plan_helper(target, order)
-        words = ["burn", f"{int(order.params['workers'])}"]
+        undo = _plan_helper(target, spec)
+        words = ["burn", f"{int(spec.params['workers'])}"]
         is_version_2 = str(info.get("CgroupVersion")) == "2"
         if not is_version_2 and info.get("CgroupDriver") == "cgroupfs":
             return {**undo, "words": words, "group": group}
@@ -325,11 +325,11 @@ class DiskFill(_HelperFault[FillUndo]):
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> FillUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> FillUndo:
         volume = await _require_data_volume(lab, target)
-        size = int(order.params["megabytes"])
-        undo: FillUndo = {**_plan_helper(target, order), "volume": volume, "megabytes": size}
-        if order.id != "preview":
+        size = int(spec.params["megabytes"])
+        undo: FillUndo = {**_plan_helper(target, spec), "volume": volume, "megabytes": size}
+        if spec.id != "preview":
             free = await _read_free_mb(lab, undo)
             if free - size < MIN_FREE_MB:
                 raise EngineError(f"{size} MB would leave {free - size} MB free; at least {MIN_FREE_MB} MB must stay")
@@ -399,21 +399,23 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
             return Availability(False, f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}")
         return availability
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ThrottleUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ThrottleUndo:
         volume = await _require_data_volume(lab, target)
-        spec = helper.HelperSpec(
+        helper_spec = helper.HelperSpec(
             join="", command=(), capabilities=(), binds=(f"{volume}:/fill:ro", *_CGROUP_HELPER.binds)
         )
-        output = await helper.run_once(lab, order.id, ("device", "/fill", await _find_control_group(lab, target)), spec)
+        output = await helper.run_once(
+            lab, spec.id, ("device", "/fill", await _find_control_group(lab, target)), helper_spec
+        )
         words = output.strip().splitlines()[-1].split("\t") if output.strip() else []
         if len(words) != 3:
             raise EngineError(
                 f"the data of {target.service} is on no device that can be throttled: {output.strip()[:100]}"
             )
         file, device, none = words
-        rate = int(order.params["kilobytes"] * 1024)
+        rate = int(spec.params["kilobytes"] * 1024)
         return {
-            **_plan_helper(target, order),
+            **_plan_helper(target, spec),
             "volume": volume,
             "rate": rate,
             "file": file,

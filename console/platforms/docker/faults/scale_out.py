@@ -11,7 +11,7 @@ from typing import Any, NotRequired, cast
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Order
+from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
 from console.model.vocabulary import FaultWord
@@ -45,17 +45,17 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
 
     spec = FAULTS[FaultWord.SCALE_OUT].done_by("a container of the store's image, with an empty folder")
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ContainerJoinUndo:
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerJoinUndo:
         if lab.pd.tls.scheme != "http":
             raise EngineError("the cluster uses TLS, and no certificate names the new store")
         if len(lab.hosts) > 1:
             raise EngineError("the stores on other engines could not reach a new one by its name")
-        container = await second_container.plan_container(lab, target, order)
+        container = await second_container.plan_container(lab, target, spec)
         program = _PROGRAM_PATTERN.search(" ".join((*container["entrypoint"], *container["command"])))
         if program is None:
             raise EngineError(f"the command of {target.service} names no tikv-server")
-        name = await _choose_name(lab, order)
-        join = await plan_join(lab, target, order, f"{name}:{STORE_PORT}")
+        name = await _choose_name(lab, spec)
+        join = await plan_join(lab, target, spec, f"{name}:{STORE_PORT}")
         status_port = Role.STORE.traits.port
         words = (
             program[0],
@@ -130,8 +130,8 @@ async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, st
     return {f"{STORE_PORT}/tcp": str(read_mapping(bindings[0]).get("HostIp", ""))} if bindings else {}
 
 
-async def _choose_name(lab: DockerLab, order: Order) -> str:
-    taken = {instance.service for instance in order.others}
+async def _choose_name(lab: DockerLab, spec: InjectionSpec) -> str:
+    taken = {instance.service for instance in spec.others}
     taken |= {str(row["addr"]).partition(":")[0] for row in await lab.pd_queries.list_stores()}
     names = (f"{Role.STORE.traits.family}{number}" for number in itertools.count(1))
     return next(name for name in names if name not in taken)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from console.faults.kind import MarkedUndo, Order, build_undo
+from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
 from console.model.cluster import EMPTY_MAPPING
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
@@ -31,7 +31,7 @@ class SecondContainerUndo(MarkedUndo):
     seconds: float  # for which the container is needed
 
 
-async def plan_container(lab: DockerLab, target: InstanceFacts, order: Order) -> SecondContainerUndo:
+async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:
     """Return what the container is made of. Raises EngineError."""
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
@@ -40,14 +40,14 @@ async def plan_container(lab: DockerLab, target: InstanceFacts, order: Order) ->
     host = inspected.get("HostConfig") or {}
     return {
         **build_undo(target),
-        "id": order.id,
+        "id": spec.id,
         "image": config.get("Image") or inspected.get("Image", ""),
         "entrypoint": list(config.get("Entrypoint") or []),
         "command": list(config.get("Cmd") or []),
         "env": list(config.get("Env") or []),
         "network": sorted(target.networks)[0],
         "resolver": {key: host[key] for key in _RESOLVER_KEYS if host.get(key)},
-        "seconds": order.duration_s + EXTRA_LIFETIME_S,
+        "seconds": spec.duration_s + EXTRA_LIFETIME_S,
     }
 
 

@@ -9,7 +9,7 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
-    Order,
+    InjectionSpec,
     TargetGoneError,
     build_undo,
     find_restart,
@@ -47,14 +47,14 @@ class NamespaceFault(FaultKind[DockerLab, ShapingUndo]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await helper.check_kernel_support(lab, *self.needs)
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         """Return the fault and its arguments for `chx hold`."""
         raise NotImplementedError
 
-    async def plan(self, lab: DockerLab, target: InstanceFacts, order: Order) -> ShapingUndo:
-        words = await self.build_arguments(lab, target, order)
-        seconds = int(order.duration_s + helper.EXTRA_LIFETIME_S)
-        return {**build_undo(target), "id": order.id, "words": words, "seconds": seconds}
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ShapingUndo:
+        words = await self.build_arguments(lab, target, spec)
+        seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
+        return {**build_undo(target), "id": spec.id, "words": words, "seconds": seconds}
 
     async def apply(self, lab: DockerLab, undo: ShapingUndo) -> None:
         command = ("hold", undo["id"], str(undo["seconds"]), *undo["words"])
@@ -92,11 +92,11 @@ def _hold(undo: ShapingUndo) -> HeldFault:
     return HeldFault(show=("show", undo["id"]), revert=("undo", undo["id"]), spec=spec)
 
 
-def _get_direction(order: Order) -> str:
-    return _DIRECTION_WORDS[int(order.params["direction"])]
+def _get_direction(spec: InjectionSpec) -> str:
+    return _DIRECTION_WORDS[int(spec.params["direction"])]
 
 
-def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], order: Order) -> str:
+def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], spec: InjectionSpec) -> str:
     """Return the others' addresses as the target reaches them, comma separated.
 
     Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
@@ -114,7 +114,7 @@ def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], order
         raise EngineError(
             f"there is no container to cut {target.service} off from: none has an address on its networks"
         )
-    rest = [o for o in order.others if o.id != target.id and o.id not in {m.id for m in meant}]
+    rest = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in meant}]
     for other in rest:
         if shared := found & _list_reached(target, other):
             raise EngineError(
@@ -143,9 +143,9 @@ def _list_reached(target: InstanceFacts, other: InstanceFacts) -> set[str]:
 class Cut(NamespaceFault):
     """A cut between the target and one group of containers, by their addresses."""
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        direction = _get_direction(order) if self.spec.kind == FaultWord.ONE_WAY else "both"
-        return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, order), order)]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        direction = _get_direction(spec) if self.spec.kind == FaultWord.ONE_WAY else "both"
+        return ["drop", direction, list_addresses(target, list_cut_off(self.spec.kind, target, spec), spec)]
 
 
 class PacketLoss(NamespaceFault):
@@ -154,8 +154,8 @@ class PacketLoss(NamespaceFault):
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
     spec = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        return ["loss", _get_direction(order), f"{order.params['percent']:g}"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        return ["loss", _get_direction(spec), f"{spec.params['percent']:g}"]
 
 
 class Latency(NamespaceFault):
@@ -166,9 +166,9 @@ class Latency(NamespaceFault):
         "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
     )
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        delay = order.params["delay"]
-        jitter = order.params["jitter"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        delay = spec.params["delay"]
+        jitter = spec.params["jitter"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", f"{jitter:g}ms"]
         return ["delay", f"{delay:g}", f"{jitter:g}", "0"]
@@ -182,9 +182,9 @@ class Reorder(NamespaceFault):
         "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
     )
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        percent = order.params["percent"]
-        delay = order.params["delay"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        percent = spec.params["percent"]
+        delay = spec.params["delay"]
         if await _has_netem(lab):
             return ["netem", "delay", f"{delay:g}ms", "reorder", f"{percent:g}%", "50%"]
         return ["delay", f"{delay:g}", "0", f"{percent:g}"]
@@ -195,8 +195,8 @@ class NetemOnly(NamespaceFault):
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem",),)
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        return ["netem", str(self.spec.kind), f"{order.params['percent']:g}%"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        return ["netem", str(self.spec.kind), f"{spec.params['percent']:g}%"]
 
 
 class Bandwidth(NamespaceFault):
@@ -205,8 +205,8 @@ class Bandwidth(NamespaceFault):
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
     spec = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        return ["rate", f"{int(order.params['rate'])}"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        return ["rate", f"{int(spec.params['rate'])}"]
 
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """A cap above the present traffic shows nothing."""
@@ -222,7 +222,7 @@ class DnsFailure(NamespaceFault):
 
     spec = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["dns"]
 
 
@@ -231,8 +231,8 @@ class Flapping(NamespaceFault):
 
     spec = FAULTS[FaultWord.FLAPPING].done_by("iptables DROP of everything, on and off in turn, by the helper")
 
-    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, order: Order) -> list[str]:
-        return ["flap", f"{int(order.params['on'])}", f"{int(order.params['off'])}"]
+    async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
+        return ["flap", f"{int(spec.params['on'])}", f"{int(spec.params['off'])}"]
 
 
 async def _has_netem(lab: DockerLab) -> bool:

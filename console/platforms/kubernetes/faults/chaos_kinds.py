@@ -12,9 +12,9 @@ from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     MarkedUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     build_undo,
     check_running,
@@ -78,23 +78,23 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         """Return whether the operator would replace the target if the fault lasted too long."""
         return target.role is Role.PD and self.spec.takes_away and not self.spec.momentary
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         """Return the action with its parameters. Raises PlatformError if it is not possible here."""
         raise NotImplementedError
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
         """The server and Chaos Mesh evaluate the very object before anything is injected."""
-        if self._is_limited(target) and order.duration_s > MAX_PD_S:
+        if self._is_limited(target) and spec.duration_s > MAX_PD_S:
             raise PlatformError(
-                f"{order.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "
+                f"{spec.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "
                 f"minutes, so {MAX_PD_S} s is the most"
             )
-        lasting = {} if self.spec.momentary else {"duration": f"{int(order.duration_s) + EXTRA_LIFETIME_S}s"}
-        spec = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, order), **lasting}
-        owner = chaos_objects.build_annotations(lab, order.duration_s + EXTRA_LIFETIME_S)
-        chaos = chaos_objects.build_object(self.object_kind, order.id, spec, owner)
+        lasting = {} if self.spec.momentary else {"duration": f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"}
+        body = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, spec), **lasting}
+        owner = chaos_objects.build_annotations(lab, spec.duration_s + EXTRA_LIFETIME_S)
+        chaos = chaos_objects.build_object(self.object_kind, spec.id, body, owner)
         await chaos_objects.create(lab.pods, chaos, dry=True)
-        return {**build_undo(target), "id": order.id, "object": chaos}
+        return {**build_undo(target), "id": spec.id, "object": chaos}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
         await chaos_objects.create(lab.pods, undo["object"])
@@ -165,7 +165,7 @@ class PodFailure(_PodFault):
         about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 puts the pod right within seconds; use restart, stop or partition")
         return {"action": "pod-failure"}
@@ -179,7 +179,7 @@ class ContainerKill(_PodFault):
         about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         return {"action": "container-kill", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
     async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
@@ -195,22 +195,22 @@ class ContainerKill(_PodFault):
 class PodCut(ChaosFault):
     """A cut between the target and everybody, or one group of pods."""
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
-        direction = ("from", "to")[int(order.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+        direction = ("from", "to")[int(spec.params["direction"])] if self.spec.kind == FaultWord.ONE_WAY else "both"
         cut = {"action": "partition", "direction": direction}
         if self.spec.kind == FaultWord.PARTITION:
             return cut
-        others = select_pods(lab, list_cut_off(self.spec.kind, target, order))
+        others = select_pods(lab, list_cut_off(self.spec.kind, target, spec))
         return {**cut, "target": {"mode": "all", "selector": others}}
 
 
 class PodNetem(ChaosFault):
     """A fault of the kernel's network emulator on the node, for packets that leave the pod."""
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         """Chaos Mesh accepts an action without its block, and never ends it."""
         word = str(self.spec.kind)
-        given = {name: f"{value:g}" for name, value in order.params.items()}
+        given = {name: f"{value:g}" for name, value in spec.params.items()}
         blocks: dict[str, Any]
         if word == FaultWord.LATENCY:
             blocks = {"delay": {"latency": f"{given['delay']}ms", "jitter": f"{given['jitter']}ms"}}
@@ -228,9 +228,9 @@ class PodBandwidth(ChaosFault):
         "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         # Chaos Mesh before 2.7 knows no unit of bits; `bps` is bytes. A queue of minutes would make the cap a cut.
-        rate = int(order.params["rate"] * 1000 / 8)
+        rate = int(spec.params["rate"] * 1000 / 8)
         burst = max(MIN_BURST_BYTES, int(rate * BURST_S))
         bucket = {"rate": f"{rate}bps", "limit": burst + int(rate * QUEUE_S), "buffer": burst}
         return {"action": "bandwidth", "direction": "to", "bandwidth": bucket}
@@ -246,8 +246,8 @@ class PodCpuStress(ChaosFault):
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
-        stressors = {"cpu": {"workers": int(order.params["workers"]), "load": 100}}
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+        stressors = {"cpu": {"workers": int(spec.params["workers"]), "load": 100}}
         return {"containerNames": [get_container_name(lab.pods.get_pod(target.id))], "stressors": stressors}
 
 
@@ -257,21 +257,21 @@ class _DiskFault(ChaosFault):
     object_kind: ClassVar[str] = "IOChaos"
     ends_with_process: ClassVar[bool] = True
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
+    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
         processor = (await lab.pods.read_node_labels(target.host)).get(PROCESSOR_LABEL, "amd64")
         if processor != "amd64":
             raise PlatformError(f"Chaos Mesh has faults of disks for amd64 only, and {target.host} is {processor}")
-        return await super().plan(lab, target, order)
+        return await super().plan(lab, target, spec)
 
-    def build_action(self, order: Order) -> dict[str, Any]:
+    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
         """Return what happens to a call."""
         raise NotImplementedError
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         pod = lab.pods.get_pod(target.id)
         name = get_container_name(pod)
         where = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
-        return {**where, **self.build_action(order)}
+        return {**where, **self.build_action(spec)}
 
 
 class PodDiskSlow(_DiskFault):
@@ -283,8 +283,8 @@ class PodDiskSlow(_DiskFault):
         about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
     )
 
-    def build_action(self, order: Order) -> dict[str, Any]:
-        delay_ms = max(1, round(DISK_RATE_TIMES_DELAY / order.params["kilobytes"]))
+    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
+        delay_ms = max(1, round(DISK_RATE_TIMES_DELAY / spec.params["kilobytes"]))
         return {"action": "latency", "delay": f"{delay_ms}ms"}
 
 
@@ -298,8 +298,8 @@ class PodDiskHang(_DiskFault):
         "and that ends the fault. An early revert may not free a sync that waits already. " + _DATA_WARNING,
     )
 
-    def build_action(self, order: Order) -> dict[str, Any]:
-        return {"action": "latency", "delay": f"{math.ceil(order.duration_s)}s", "methods": ["fsync"]}
+    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
+        return {"action": "latency", "delay": f"{math.ceil(spec.duration_s)}s", "methods": ["fsync"]}
 
 
 class PodDiskFull(_DiskFault):
@@ -314,7 +314,7 @@ class PodDiskFull(_DiskFault):
         takes_away=True,
     )
 
-    def build_action(self, order: Order) -> dict[str, Any]:
+    def build_action(self, spec: InjectionSpec) -> dict[str, Any]:
         return {"action": "fault", "errno": 28, "methods": ["write", "create"]}
 
 
@@ -335,7 +335,7 @@ class PodDnsFailure(ChaosFault):
     object_kind: ClassVar[str] = "DNSChaos"
     spec = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
 
 

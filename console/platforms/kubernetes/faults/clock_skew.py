@@ -13,7 +13,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
 from console.faults.fault_catalogue import FAULTS
-from console.faults.kind import Check, NoEffectError, Order
+from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
 from console.model.observation import PROXY_AWAY
 from console.model.platform import PlatformError
@@ -39,19 +39,19 @@ class PodClockSkew(ChaosFault):
     ends_with_process: ClassVar[bool] = True
     spec = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
 
-    def build_spec(self, lab: KubeLab, target: InstanceFacts, order: Order) -> dict[str, Any]:
-        offset_s = int(order.params["offset"])
+    def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
+        offset_s = int(spec.params["offset"])
         if abs(offset_s) < MIN_OFFSET_S:
             raise PlatformError(f"an offset under {MIN_OFFSET_S:g} s cannot be told from the clock's own inaccuracy")
         container = get_container_name(lab.pods.get_pod(target.id))
         return {"containerNames": [container], "timeOffset": f"{offset_s}s"}
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> ChaosUndo:
-        undo = await super().plan(lab, target, order)
+    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> ChaosUndo:
+        undo = await super().plan(lab, target, spec)
         lead = await _read_lead(lab, undo)
         if lead is None:
             raise PlatformError(f"the date of {undo['name']} still stands after an earlier skew, so it proves no other")
-        return {**undo, "offset": int(order.params["offset"]), "lead": lead}
+        return {**undo, "offset": int(spec.params["offset"]), "lead": lead}
 
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
         injected = await super().check_effect(lab, undo)

@@ -12,9 +12,9 @@ from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
+    InjectionSpec,
     InstanceUndo,
     NoEffectError,
-    Order,
     TargetGoneError,
     build_undo,
     check_running,
@@ -66,8 +66,8 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
         momentary=True,
     )
 
-    async def plan(self, lab: KubeLab, target: InstanceFacts, order: Order) -> PodEndUndo:
-        return {**build_undo(target), "grace": int(order.params["grace"])}
+    async def plan(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> PodEndUndo:
+        return {**build_undo(target), "grace": int(spec.params["grace"])}
 
     async def apply(self, lab: KubeLab, undo: PodEndUndo) -> None:
         await finish_despite_cancel(lab.pods.delete_pod(undo["name"], undo["container"], undo["grace"]))

@@ -64,16 +64,16 @@ def set_config(world: World, asked: WireRequest) -> WireAnswer:
 
 def add_scheduler(world: World, asked: WireRequest) -> WireAnswer:
     """`POST /schedulers`."""
-    order = parse_body(asked)
-    if isinstance(order, WireAnswer):
-        return order
-    name = order.get("name")
+    body = parse_body(asked)
+    if isinstance(body, WireAnswer):
+        return body
+    name = body.get("name")
     if not isinstance(name, str):
         return answer_pretty("missing scheduler name", 400)
     if name not in KNOWN_SCHEDULERS:
         return answer_pretty("unknown scheduler", 400)
     if name in ("evict-leader-scheduler", "grant-leader-scheduler"):
-        store = order.get("store_id")
+        store = body.get("store_id")
         if not isinstance(store, (int, float)) or isinstance(store, bool):
             return answer_pretty("missing store id", 400)
         if int(store) not in world.pd.stores.metas:
@@ -122,10 +122,10 @@ def set_slow_store_config(world: World, asked: WireRequest) -> WireAnswer:
 
 def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireAnswer:
     """`POST /schedulers/<name>` and `POST /checker/<name>`: pause for a while, 0 resumes."""
-    order = parse_body(asked)
-    if isinstance(order, WireAnswer):
-        return order
-    seconds = order.get("delay")
+    body = parse_body(asked)
+    if isinstance(body, WireAnswer):
+        return body
+    seconds = body.get("delay")
     if not isinstance(seconds, (int, float)) or isinstance(seconds, bool):
         return answer_pretty("missing pause time", 400)
     if not world.pd.schedule.pause_scheduler(name, float(seconds)):
@@ -143,20 +143,20 @@ def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireAnswer:
 
 def add_operator(world: World, asked: WireRequest) -> WireAnswer:
     """`POST /operators`."""
-    order = parse_body(asked)
-    if isinstance(order, WireAnswer):
-        return order
-    name = order.get("name")
+    body = parse_body(asked)
+    if isinstance(body, WireAnswer):
+        return body
+    name = body.get("name")
     if not isinstance(name, str):
         return answer_pretty("missing operator name", 400)
-    region_id = order.get("region_id")
+    region_id = body.get("region_id")
     if not isinstance(region_id, (int, float)) or isinstance(region_id, bool):
         return answer_pretty("missing region id", 400)
     region = world.raft.regions.get(int(region_id))
     if name == "transfer-leader":
-        return _transfer_leader(world, region, order, int(region_id))
+        return _transfer_leader(world, region, body, int(region_id))
     if name == "transfer-peer" and region is not None:
-        return _transfer_peer(world, region, order)
+        return _transfer_peer(world, region, body)
     if name in ("add-peer", "remove-peer", "transfer-peer", "split-region", "scatter-region", "merge-region"):
         if region is None:
             return answer_pretty(f"[PD:core:ErrRegionNotFound]region {int(region_id)} not found", 500)
@@ -166,8 +166,8 @@ def add_operator(world: World, asked: WireRequest) -> WireAnswer:
     return answer_pretty("unknown operator", 400)
 
 
-def _transfer_leader(world: World, region: Region | None, order: dict[str, Any], region_id: int) -> WireAnswer:
-    to = order.get("to_store_id")
+def _transfer_leader(world: World, region: Region | None, body: dict[str, Any], region_id: int) -> WireAnswer:
+    to = body.get("to_store_id")
     if not isinstance(to, (int, float)) or isinstance(to, bool):
         return answer_pretty("missing store id to transfer leader to", 400)
     if region is None:
@@ -180,8 +180,8 @@ def _transfer_leader(world: World, region: Region | None, order: dict[str, Any],
     return answer_pretty("The operator is created.")
 
 
-def _transfer_peer(world: World, region: Region, order: dict[str, Any]) -> WireAnswer:
-    ids = order.get("from_store_id"), order.get("to_store_id")
+def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireAnswer:
+    ids = body.get("from_store_id"), body.get("to_store_id")
     source, target = (world.pd.stores.metas.get(store) if isinstance(store, int) else None for store in ids)
     if source is None or target is None:
         return answer_pretty("invalid store id to transfer peer", 400)
@@ -288,15 +288,15 @@ def set_store_state(world: World, store: int, asked: WireRequest) -> WireAnswer:
 
 def set_limit(world: World, asked: WireRequest) -> WireAnswer:
     """`POST /stores/limit` and `/store/<id>/limit`: how many peers may be added or removed per minute."""
-    order = parse_body(asked)
-    if isinstance(order, WireAnswer):
-        return order
-    rate = order.get("rate")
+    body = parse_body(asked)
+    if isinstance(body, WireAnswer):
+        return body
+    rate = body.get("rate")
     if not isinstance(rate, (int, float)) or isinstance(rate, bool):
         return answer_pretty("rate unset", 400)
     if rate <= 0:
         return answer_pretty("invalid rate which should be larger than 0", 400)
-    kind = order.get("type", "")
+    kind = body.get("type", "")
     metas = world.pd.stores.metas
     parts = asked.path.rstrip("/").split("/")
     chosen = [metas[int(parts[-2])]] if parts[-2].isdecimal() and int(parts[-2]) in metas else list(metas.values())
@@ -310,13 +310,13 @@ def set_limit(world: World, asked: WireRequest) -> WireAnswer:
 
 def set_rate_limit(world: World, asked: WireRequest) -> WireAnswer:
     """`POST /service-middleware/config/rate-limit`."""
-    order = parse_body(asked)
-    if isinstance(order, WireAnswer):
-        return order
-    label = order.get("label")
+    body = parse_body(asked)
+    if isinstance(body, WireAnswer):
+        return body
+    label = body.get("label")
     if not isinstance(label, str):
-        return answer_pretty("The type is empty." if not order.get("type") else "The label is empty.", 400)
-    values = {k: float(order[k]) for k in ("qps", "concurrency") if isinstance(order.get(k), (int, float))}
+        return answer_pretty("The type is empty." if not body.get("type") else "The label is empty.", 400)
+    values = {k: float(body[k]) for k in ("qps", "concurrency") if isinstance(body.get(k), (int, float))}
     world.pd.rate_limits.pop(label, None)
     if any(values.values()):
         world.pd.rate_limits[label] = values

@@ -191,10 +191,10 @@ def set_checker(q: PdCall) -> WireAnswer:
 
 def split_regions(q: PdCall) -> WireAnswer:
     """`POST /regions/split`, with keys in hexadecimal."""
-    order = admin.parse_body(q.wire_request)
-    if isinstance(order, WireAnswer):
-        return order
-    keys = order.get("split_keys")
+    body = admin.parse_body(q.wire_request)
+    if isinstance(body, WireAnswer):
+        return body
+    keys = body.get("split_keys")
     if not isinstance(keys, list) or not keys:
         return answer_pretty("split_keys should be provided.", 400)
     try:
@@ -208,8 +208,8 @@ def split_regions(q: PdCall) -> WireAnswer:
 
 def scatter_regions(q: PdCall) -> WireAnswer:
     """`POST /regions/scatter`."""
-    order = admin.parse_body(q.wire_request)
-    return order if isinstance(order, WireAnswer) else answer_pretty({"processed-percentage": 100})
+    body = admin.parse_body(q.wire_request)
+    return body if isinstance(body, WireAnswer) else answer_pretty({"processed-percentage": 100})
 
 
 def answer_members(q: PdCall) -> WireAnswer:

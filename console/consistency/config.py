@@ -1,7 +1,8 @@
-"""The order for the process of a check or a load, and the start of that process.
+"""The configuration of the process of a check or a load, and the start of that process.
 
-It is a process of its own, so that neither the screen nor the end of the console disturbs it. It reads its order from
-its first line of input, and writes its state once a second. When its input ends, it removes its keys.
+It is a process of its own, so that neither the screen nor the end of the console disturbs it. It reads its
+configuration from its first line of input, and writes its state once a second. When its input ends, it removes its
+keys.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ CONCLUDE_LINE = b"conclude"  # It tells a check that its console will wait for t
 StateT_co = TypeVar("StateT_co", covariant=True)
 
 
-class CheckOrder(msgspec.Struct, frozen=True):
+class CheckConfig(msgspec.Struct, frozen=True):
     """All that the check's process needs to know to begin."""
 
     run: str
@@ -57,10 +58,10 @@ class CheckOrder(msgspec.Struct, frozen=True):
     cluster_id: str = ""  # of the only cluster in which it writes; empty for keys that version 0.4.0 has left
 
 
-def build_order(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckOrder:
-    """Return the order for a check of a lab."""
+def build_config(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckConfig:
+    """Return the configuration of a check of a lab."""
     needed = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
-    return CheckOrder(
+    return CheckConfig(
         run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed, lab.simulated_at
     )
 
@@ -83,9 +84,9 @@ class ClientProcess(Generic[StateT_co]):
     """The process, in a session of its own: neither a signal to the console's terminal nor the console's end stops it
     before it has removed its keys. Raises OSError."""
 
-    def __init__(self, module: str, order: CheckOrder, state_type: type[StateT_co]) -> None:
+    def __init__(self, module: str, config: CheckConfig, state_type: type[StateT_co]) -> None:
         self._state_type = state_type
-        with open(open_log(Path(order.database)), "ab") as log:
+        with open(open_log(Path(config.database)), "ab") as log:
             self._process = subprocess.Popen(
                 build_own_command(module),
                 bufsize=0,
@@ -95,7 +96,7 @@ class ClientProcess(Generic[StateT_co]):
                 env=build_own_environment(),
                 start_new_session=True,
             )
-        self.send_line(msgspec.json.encode(order))
+        self.send_line(msgspec.json.encode(config))
 
     def send_line(self, line: bytes) -> bool:
         """Return False if the process takes no more input."""
@@ -130,9 +131,9 @@ class ClientProcess(Generic[StateT_co]):
             self.stop()
 
 
-def start_check_process(order: CheckOrder) -> ClientProcess[CheckState]:
+def start_check_process(config: CheckConfig) -> ClientProcess[CheckState]:
     """Start the recorder's process. Raises OSError."""
-    return ClientProcess("console.consistency.process", order, CheckState)
+    return ClientProcess("console.consistency.process", config, CheckState)
 
 
 def remove_old_histories(database: Path, settings: RecordSettings) -> None:
@@ -155,13 +156,13 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
     """
     messages = []
     for run, parts, cluster_id in await list_abandoned_keys(db, lab.id):
-        order = msgspec.structs.replace(
-            build_order(lab, db.path, settings, run, parts),
+        config = msgspec.structs.replace(
+            build_config(lab, db.path, settings, run, parts),
             only_removes=True,
             through_sql=not parts,
             cluster_id=cluster_id,
         )
-        states = [state async for state in (await asyncio.to_thread(start_check_process, order)).follow_states()]
+        states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
         trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
         left = "keys" if parts else "database"
         owner = "load" if is_load_run(run) else "consistency check"

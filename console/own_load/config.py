@@ -1,4 +1,4 @@
-"""The order for the load's process, its start, and what it will do in a cluster."""
+"""The configuration of the load's process, its start, and what it will do in a cluster."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from console.consistency.config import CheckConfig, ClientProcess
 from console.consistency.consent import ask_consent, count_ranges
-from console.consistency.order import CheckOrder, ClientProcess
 from console.faults.lab import Lab
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
@@ -20,8 +20,8 @@ OPS_PER_THREAD = 10
 MAX_THREADS = 128
 
 
-class LoadOrder(CheckOrder, frozen=True):
-    """The order of a check, with what a load needs beyond it."""
+class LoadConfig(CheckConfig, frozen=True):
+    """The configuration of a check, with what a load needs beyond it."""
 
     workload: str = "a"
     rate: int = 0  # operations a second of all threads; 0: as fast as they go
@@ -35,9 +35,9 @@ def count_threads(rate: int) -> int:
     return min(math.ceil(rate / OPS_PER_THREAD), MAX_THREADS)
 
 
-def start_load_process(order: LoadOrder) -> ClientProcess[OwnLoadState]:
+def start_load_process(config: LoadConfig) -> ClientProcess[OwnLoadState]:
     """Start the process of a load. Raises OSError."""
-    return ClientProcess("console.own_load.process", order, OwnLoadState)
+    return ClientProcess("console.own_load.process", config, OwnLoadState)
 
 
 async def preview_load(
