@@ -93,14 +93,14 @@ def _to_row(operation: Operation, recorded: History) -> tuple[object, ...]:
         seconds = recorded.locate(moment)[1]
         moments.append(recorded.name_place(moment) + ("" if seconds is None else f", {seconds:.3f} s"))
     key = "-" if operation.key is None else operation.key
-    return operation.client, key, describe_act(operation), operation.ending, *moments
+    return operation.client, key, describe_act(operation), operation.outcome, *moments
 
 
 def _to_data(operation: Operation, recorded: History) -> dict[str, Any]:
     data = {name: getattr(operation, name) for name in ("client", "key", "node", "function", "value", "found")}
     if isinstance(operation.value, tuple):
         data["value"] = operation.value[:MAX_SHOWN_ELEMENTS]
-    data["ending"] = operation.ending.value
+    data["ending"] = operation.outcome.value
     for name, moment in (("began", operation.began), ("ended", operation.ended)):
         line, seconds = recorded.locate(moment)
         data[name] = {"event": int(moment) + 1, "line": line, "seconds": seconds}

@@ -17,7 +17,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from console.model.consistency import Analysis, Ending, Model, Operation, Verdict
+from console.model.consistency import Analysis, Model, Operation, OperationOutcome, Verdict
 from console.model.text import clean_line, join_words, pluralize
 
 from .search import NO_VALUE, OutOfBudgetError, StepBudget, find_effect, search_contradiction
@@ -66,8 +66,8 @@ def check_history(
     by_key: dict[int | str | None, list[Operation]] = {}
     for operation in operations:
         by_key.setdefault(operation.key, []).append(operation)
-    checked = sum(each.ending is Ending.DONE or bool(each.found) for each in operations)
-    unknown = sum(each.ending is Ending.UNKNOWN and each.function != "read" for each in operations)
+    checked = sum(each.outcome is OperationOutcome.DONE or bool(each.found) for each in operations)
+    unknown = sum(each.outcome is OperationOutcome.UNKNOWN and each.function != "read" for each in operations)
     undecided = list(by_key.values())
     for _ in range(2):  # every key gets its share first, so that a hard one cannot hide the violation of another
         keys = undecided
@@ -103,14 +103,14 @@ def check_history(
 def _is_set(operations: list[Operation], model: Model) -> bool:
     if write := next((each for each in operations if each.function != "read"), None):
         return write.function == "add"
-    answers = [each.value for each in operations if each.ending is Ending.DONE and each.value is not None]
+    answers = [each.value for each in operations if each.outcome is OperationOutcome.DONE and each.value is not None]
     is_expected = model is Model.SET or operations[0].key is not None
     return is_expected and all(isinstance(answer, list | tuple) for answer in answers)
 
 
 def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:
     """Return why the reads of a history without a contradiction do not show that its writes were kept."""
-    done = [each for each in chain(*keys) if each.ending is Ending.DONE or each.found]
+    done = [each for each in chain(*keys) if each.outcome is OperationOutcome.DONE or each.found]
     reads = [each for each in done if each.function in ("read", "cas")]
     functions = {each.function for each in done}
     if model is Model.BANK and "transfer" in functions and len(reads) < 2:
@@ -128,7 +128,7 @@ def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str |
 
 def _count_unread_elements(operations: list[Operation]) -> int:
     """Return how many acknowledged adds no read has shown. Without a violation, no read began after them."""
-    done = [each for each in operations if each.ending is Ending.DONE]
+    done = [each for each in operations if each.outcome is OperationOutcome.DONE]
     unread = {each.value for each in done if each.function == "add"}
     for each in reversed(done):
         if unread and each.function == "read":
@@ -137,20 +137,20 @@ def _count_unread_elements(operations: list[Operation]) -> int:
 
 
 def _find_end(operation: Operation) -> float:
-    return inf if operation.ending is Ending.UNKNOWN else operation.ended
+    return inf if operation.outcome is OperationOutcome.UNKNOWN else operation.ended
 
 
 def _check_set(operations: list[Operation]) -> _Violation | None:
     adds: dict[Any, Operation] = {}  # the first add of each element that may have happened, else a refused one
     proofs: dict[Any, Operation] = {}  # the first operation to end that shows the element to be in the set
-    for each in sorted(operations, key=lambda each: (each.ending is Ending.NOT_DONE, each.began)):
+    for each in sorted(operations, key=lambda each: (each.outcome is OperationOutcome.NOT_DONE, each.began)):
         if each.function == "add":
             adds.setdefault(each.value, each)
-    done = sorted((each for each in operations if each.ending is Ending.DONE), key=_find_end)
+    done = sorted((each for each in operations if each.outcome is OperationOutcome.DONE), key=_find_end)
     elements: list[Any] = []  # those of `proofs`, in the order of `ends`
     ends: list[float] = []
     add_counts = Counter(
-        each.value for each in operations if each.function == "add" and each.ending is not Ending.NOT_DONE
+        each.value for each in operations if each.function == "add" and each.outcome is not OperationOutcome.NOT_DONE
     )
     for each in done:
         if each.function == "read" and not isinstance(each.value, list | tuple | None):
@@ -164,7 +164,7 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
             return _Violation(each, [proofs[lost[0]]], act=act)
         for element in [element for element in held if element not in proofs]:
             add = adds.get(element)
-            if add is None or add.ending is Ending.NOT_DONE or add.began > each.ended:
+            if add is None or add.outcome is OperationOutcome.NOT_DONE or add.began > each.ended:
                 return _blame_source(each, add, "added")._replace(act=f"read the set with {_show(element)}")
             proofs[element] = each
             elements.append(element)
@@ -192,7 +192,8 @@ def is_balance(value: Any) -> bool:
 def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation | None:
     """Hold every read to the accounts and the total of the first."""
     reads = sorted(
-        (each for each in operations if each.function == "read" and each.ending is Ending.DONE), key=_find_end
+        (each for each in operations if each.function == "read" and each.outcome is OperationOutcome.DONE),
+        key=_find_end,
     )
     first: dict[Any, int] | None = None
     for each in reads:
@@ -226,7 +227,7 @@ def _blame_source(reader: Operation, source: Operation | None, verb: str = "wrot
         return _Violation(reader, objection=f"no client {verb} it")
     if source is reader and reader.found:
         return _Violation(reader, objection="that value can only come from this very swap, which was refused")
-    if source.ending is Ending.NOT_DONE:
+    if source.outcome is OperationOutcome.NOT_DONE:
         return _Violation(reader, [source])
     return _Violation(reader, (), [source], f"{_name_write(source)} began only {{}}")
 
@@ -240,11 +241,16 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
         if left is not NO_VALUE:
             is_unique = is_unique and left is not None and left not in writers
             writers[left] = each
-        elif saw is not NO_VALUE and each.ending is not Ending.UNKNOWN:
+        elif saw is not NO_VALUE and each.outcome is not OperationOutcome.UNKNOWN:
             readers.setdefault(saw, []).append(each)
     for each in operations:
         saw = find_effect(each).saw
-        if saw is not NO_VALUE and saw is not None and saw not in writers and each.ending is not Ending.UNKNOWN:
+        if (
+            saw is not NO_VALUE
+            and saw is not None
+            and saw not in writers
+            and each.outcome is not OperationOutcome.UNKNOWN
+        ):
             return _blame_missing_write(each, operations)
     if is_unique:
         return _Chains(operations, writers, readers).find_violation()
@@ -262,7 +268,7 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
     saw = find_effect(reader).saw
-    writes = (each for each in operations if each.function != "read" and each.ending is Ending.NOT_DONE)
+    writes = (each for each in operations if each.function != "read" and each.outcome is OperationOutcome.NOT_DONE)
     refused = (each for each in writes if (each.value[1] if each.function == "cas" else each.value) == saw)
     return _blame_source(reader, next(refused, None))
 
@@ -304,10 +310,10 @@ class _Chains:
         return None
 
     def _is_proven(self, value: Any, writer: Operation) -> bool:
-        return writer.ending is Ending.DONE or value in self._readers
+        return writer.outcome is OperationOutcome.DONE or value in self._readers
 
     def _list_proof(self, swap: Operation) -> list[Operation]:
-        return self._readers.get(swap.value[1], [])[:1] if swap.ending is Ending.UNKNOWN else []
+        return self._readers.get(swap.value[1], [])[:1] if swap.outcome is OperationOutcome.UNKNOWN else []
 
     def _list_steps(self, value: Any) -> Iterator[Sequence[Operation]]:
         """Yield the operations of a chain in their only order; the reads of one value have none among them."""
@@ -336,7 +342,7 @@ class _Chains:
                     if each.began > last_beginning:
                         last_beginning = each.began
                         latest = each
-                    if each.function == "cas" and each.ending is not Ending.NOT_DONE:
+                    if each.function == "cas" and each.outcome is not OperationOutcome.NOT_DONE:
                         unreached.pop(each.value[0], None)
             self._zones.append(_Zone(first_end, last_beginning, head))
         for value, swap in unreached.items():  # swaps in a circle
@@ -393,13 +399,13 @@ def _describe_violation(violation: _Violation, word_moments: MomentWording) -> s
     when = word_moments(moments)
     clauses = []
     for each in conflicting:
-        if each.ending is Ending.UNKNOWN:
+        if each.outcome is OperationOutcome.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:
             saw = "it" if act else _show(find_effect(each).saw)
             clauses.append(f"client {_show_name(each.client)} had read {saw} {when[each.ended]}")
         else:
-            outcome = "acknowledged" if each.ending is Ending.DONE else "refused"
+            outcome = "acknowledged" if each.outcome is OperationOutcome.DONE else "refused"
             clauses.append(f"{_name_write(each)} was {outcome} {when[each.ended]}")
     if objection:
         clauses.append(objection.replace("{}", when[context[0].began]) if context else objection)

@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
-from console.model.consistency import Analysis, Ending, Model, Operation, Verdict
+from console.model.consistency import Analysis, Model, Operation, OperationOutcome, Verdict
 from console.model.text import clean_line
 
 from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance, word_seconds
@@ -38,7 +38,7 @@ START_MOMENT = -1  # before the first event
 HINT_BUDGET = 1_000_000  # steps of the search for an option under which a history would pass
 _UNEXPLAINED = (Verdict.VIOLATED, Verdict.UNKNOWN)
 _FUNCTION_BY_WORD = {colon + name: name for name in ("read", "write", "cas", "add", "transfer") for colon in ("", ":")}
-_ENDING_BY_WORD = {colon + ending.value: ending for ending in Ending for colon in ("", ":")}
+_OUTCOME_BY_WORD = {colon + outcome.value: outcome for outcome in OperationOutcome for colon in ("", ":")}
 _NEMESIS_NAMES = ("nemesis", ":nemesis", -1)  # the process that causes the faults
 _PLAIN_TYPES = frozenset((int, str, float, type(None)))
 
@@ -66,8 +66,8 @@ class HistoryWriter:
 
     def add_completion(self, operation: Operation) -> None:
         """Write how the operation ended. After an unknown outcome its client goes on as a new process."""
-        self._write(operation, operation.ending.value, operation.ended, operation.value)
-        if operation.ending is Ending.UNKNOWN:
+        self._write(operation, operation.outcome.value, operation.ended, operation.value)
+        if operation.outcome is OperationOutcome.UNKNOWN:
             del self._process_by_client[operation.client]
 
     def _write(self, operation: Operation, kind: str, time: float, value: Any) -> None:
@@ -160,7 +160,9 @@ class History:
         starts = []
         if initial is not None:
             keys = {each.key for each in operations} - {each.key for each in operations if each.function == "add"}
-            starts = [Operation("", "write", initial, Ending.DONE, START_MOMENT, START_MOMENT, key) for key in keys]
+            starts = [
+                Operation("", "write", initial, OperationOutcome.DONE, START_MOMENT, START_MOMENT, key) for key in keys
+            ]
         analysis = check_history([*operations, *starts], self._model, budget, self._word_moments, may_overdraw)
         evidence = tuple(each for each in analysis.evidence if each.began != START_MOMENT)
         return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
@@ -180,7 +182,7 @@ class History:
     def _find_unnamed_write(self) -> Misfit | None:
         """Where only completions tell what was written, a write without one may have written anything."""
         for each in self.operations if self._has_late_value else ():
-            if each.function != "read" and each.value is None and each.ending is Ending.UNKNOWN:
+            if each.function != "read" and each.value is None and each.outcome is OperationOutcome.UNKNOWN:
                 return Misfit(each.began, f"neither the value of this {each.function} is known, nor its outcome")
         return None
 
@@ -234,7 +236,7 @@ class History:
                 number = f", event {len(self._lines)}" if self._lines[-2:-1] == self._lines[-1:] else ""
                 raise HistoryError(f"line {line}{number}: {clean_line(error, 200)}") from error
         for began, invocation in self._open.values():
-            self._add_operation(began, invocation, began, invocation, Ending.UNKNOWN)
+            self._add_operation(began, invocation, began, invocation, OperationOutcome.UNKNOWN)
 
     def _add_event(self, line: int, data: Any) -> None:
         number = len(self._lines)
@@ -261,12 +263,12 @@ class History:
             if event.f == "cas" and not is_pair(event.value):
                 raise ValueError("the value of a cas is [expected, new]")
             self._open[event.process] = number, event
-        elif event.type not in _ENDING_BY_WORD:
+        elif event.type not in _OUTCOME_BY_WORD:
             raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
         elif event.process not in self._open or self._open[event.process][1].f != event.f:
             raise ValueError(f"process {event.process} ends a {event.f} that it has not invoked")
         else:
-            self._add_operation(*self._open.pop(event.process), number, event, _ENDING_BY_WORD[event.type])
+            self._add_operation(*self._open.pop(event.process), number, event, _OUTCOME_BY_WORD[event.type])
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
@@ -275,20 +277,22 @@ class History:
             self._origin_ns = time_ns if time_ns > MAX_START_S * NS_PER_S else 0
         self._times.append((time_ns - self._origin_ns) / NS_PER_S)
 
-    def _add_operation(self, began: int, invocation: _Event, ended: int, completion: _Event, ending: Ending) -> None:
+    def _add_operation(
+        self, began: int, invocation: _Event, ended: int, completion: _Event, outcome: OperationOutcome
+    ) -> None:
         function = invocation.f
         value = invocation.value
         found = ()
         share = self._shared.setdefault
-        if self._misfit is None and (reason := describe_event_misfit(function, value, completion.value, ending)):
+        if self._misfit is None and (reason := describe_event_misfit(function, value, completion.value, outcome)):
             self._misfit = Misfit(began, reason)
         if function == "read":
             self._has_keyed_read = self._has_keyed_read or (is_pair(value) and value[1] is None)
-            value = completion.value if ending is Ending.DONE else None
-        elif value is None and ending is Ending.DONE:
+            value = completion.value if outcome is OperationOutcome.DONE else None
+        elif value is None and outcome is OperationOutcome.DONE:
             value = completion.value
             self._has_late_value = self._has_late_value or value is not None
-        elif function == "cas" and ending is Ending.NOT_DONE and completion.found is not None:
+        elif function == "cas" and outcome is OperationOutcome.NOT_DONE and completion.found is not None:
             found = self._freeze(completion.found)
             if type(found) is not tuple or len(found) > 1:
                 raise ValueError("found is a list of the one value that a cas has met")
@@ -296,7 +300,7 @@ class History:
         key = completion.key if invocation.key is None else invocation.key
         node = completion.node or invocation.node
         node = share(node, node) if type(node) is str else ""
-        self.operations.append(Operation(client, function, value, ending, began, ended, share(key, key), node, found))
+        self.operations.append(Operation(client, function, value, outcome, began, ended, share(key, key), node, found))
 
     def _freeze(self, value: Any, depth: int = 0) -> Any:
         """Return a value that can be hashed. `true` becomes a text, because Python takes it for 1."""
@@ -319,7 +323,7 @@ class History:
         """Take apart the `[key, value]` of Jepsen's independent keys, if every value is one."""
         is_certain = self._has_keyed_read
         for each in self.operations:
-            if each.function == "read" and each.ending is not Ending.DONE:
+            if each.function == "read" and each.outcome is not OperationOutcome.DONE:
                 continue
             if each.key is not None or not is_pair(each.value) or not isinstance(each.value[0], int | str):
                 return
@@ -337,7 +341,7 @@ class History:
             if each.function not in ("read", "transfer"):
                 other = Model.SET if each.function == "add" else Model.REGISTER
                 raise HistoryError(f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other}")
-        reads = [each for each in self.operations if each.function == "read" and each.ending is Ending.DONE]
+        reads = [each for each in self.operations if each.function == "read" and each.outcome is OperationOutcome.DONE]
         if reads and not any(_are_balances(each.value) for each in reads):
             raise HistoryError(f"{self.name_place(reads[0].ended)}: the read of a bank is {{account: whole balance}}")
 

@@ -12,7 +12,7 @@ from console.faults.fault_catalogue import BACKGROUND_KINDS
 from console.faults.lab import Lab, read_loop_time
 from console.faults.scratch.record import use_lab
 from console.faults.server_endpoint import open_store_endpoint
-from console.model.consistency import Ending, format_database
+from console.model.consistency import OperationOutcome, format_database
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.check_keys import add_keys, forget_keys
@@ -173,7 +173,7 @@ class KeySpace:
                 remedy = "see [tls] in the settings" if is_tls else f"publish its port {STORE_PORT}"
                 raise PlatformError(f"a store cannot be reached from here: {error}; {remedy}") from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
-        while (result := await self._raw.get(keys.format_range_start(0))).ending is not Ending.DONE:
+        while (result := await self._raw.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
             if read_loop_time() > deadline:
                 raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
             await asyncio.sleep(keys.RETRY_S)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import cycle
 
 from console.faults.lab import read_loop_time
-from console.model.consistency import KEY_PREFIX, Ending
+from console.model.consistency import KEY_PREFIX, OperationOutcome
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.pd_client import PdClient
@@ -98,8 +98,8 @@ async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float)
 async def _remove_some(client: RawClient, prefix: bytes) -> str:
     """Delete keys until none is left. Returns an empty text only if there was none at all."""
     outcome = ""
-    while (listed := await client.scan(prefix, SCAN_LIMIT)).ending is Ending.DONE and listed.found[0]:
-        if (deleted := await client.delete(listed.found[0])).ending is not Ending.DONE:
+    while (listed := await client.scan(prefix, SCAN_LIMIT)).outcome is OperationOutcome.DONE and listed.found[0]:
+        if (deleted := await client.delete(listed.found[0])).outcome is not OperationOutcome.DONE:
             return deleted.error
         outcome = "keys keep appearing"
     return listed.error or outcome

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from console.model.consistency import Ending, Operation
+from console.model.consistency import Operation, OperationOutcome
 
 from .search import NO_VALUE, find_effect
 
@@ -34,20 +34,24 @@ def is_pair(value: Any) -> bool:
     return type(value) is tuple and len(value) == 2
 
 
-def describe_event_misfit(function: str, asked: Any, answered: Any, ending: Ending) -> str | None:
+def describe_event_misfit(function: str, asked: Any, answered: Any, outcome: OperationOutcome) -> str | None:
     """Return why the values of an invocation and its completion are not those of one plain read or write."""
     if _are_steps(asked) or _are_steps(answered):
         return f"this {function} holds the steps of a transaction"
     if asked is None:
         return None
     if function != "read":
-        is_changed = ending is Ending.DONE and isinstance(answered, tuple) and answered != asked
+        is_changed = outcome is OperationOutcome.DONE and isinstance(answered, tuple) and answered != asked
         return f"this {function} ends with another value than it began with" if is_changed else None
     if is_pair(asked) and asked[1] is None:
         has_same_key = is_pair(answered) and answered[0] == asked[0]
-        return None if has_same_key or ending is not Ending.DONE else "this read does not end with its [key, value]"
+        return (
+            None
+            if has_same_key or outcome is not OperationOutcome.DONE
+            else "this read does not end with its [key, value]"
+        )
     # Some tools copy the answer of a read into its invocation.
-    return None if ending is Ending.DONE and asked == answered else "this read is invoked with an argument"
+    return None if outcome is OperationOutcome.DONE and asked == answered else "this read is invoked with an argument"
 
 
 def _are_steps(value: Any) -> bool:
@@ -98,7 +102,9 @@ def _describe_shape_misfit(shape: str, *, has_writes: bool) -> str:
 
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     """Return the values that these operations certainly saw in a register, each once, in the order of their ends."""
-    certain = sorted((each for each in operations if each.ending is not Ending.UNKNOWN), key=lambda each: each.ended)
+    certain = sorted(
+        (each for each in operations if each.outcome is not OperationOutcome.UNKNOWN), key=lambda each: each.ended
+    )
     seen = (find_effect(each).saw for each in certain)
     return list(dict.fromkeys(value for value in seen if value is not NO_VALUE))
 
@@ -108,5 +114,5 @@ def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:
     writes = [each for each in operations if each.function != "read"]
     if any((each.value[1] if each.function == "cas" else each.value) == value for each in writes):
         return False
-    first_end = min((each.ended for each in writes if each.ending is Ending.DONE), default=float("inf"))
+    first_end = min((each.ended for each in writes if each.outcome is OperationOutcome.DONE), default=float("inf"))
     return value in list_seen_values([each for each in operations if each.began < first_end])

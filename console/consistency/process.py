@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from console.faults.lab import Lab, read_loop_time
 from console.faults.server_endpoint import open_member_endpoint
-from console.model.consistency import CheckPhase, CheckState, Ending, Model, Verdict
+from console.model.consistency import CheckPhase, CheckState, Model, OperationOutcome, Verdict
 from console.model.platform import PlatformError
 from console.model.text import pluralize
 from console.storage import Database, StorageError, audit
@@ -237,7 +237,7 @@ class CheckProcess:
                 state,
                 analysis=analysis,
                 violated_at=max(op.ended for op in analysis.evidence) if is_new else state.violated_at,
-                not_done=recorder.endings[Ending.NOT_DONE],
+                not_done=recorder.outcomes[OperationOutcome.NOT_DONE],
                 longest_gap_s=round(recorder.longest_gap_s, 2),
                 ticks=(recorder.take_tick(),),
             )

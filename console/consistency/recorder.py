@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from console.faults.lab import read_loop_time
 from console.model import consistency
-from console.model.consistency import CLIENTS, Analysis, CheckTick, Ending, Model, Operation, Verdict
+from console.model.consistency import CLIENTS, Analysis, CheckTick, Model, Operation, OperationOutcome, Verdict
 from console.tikv.raw_client import RawResult
 
 from .checker import check_history
@@ -132,7 +132,7 @@ class Recorder:
         self._recent: list[Operation] = []
         self._ticked_at = now()
         self._is_stopping = False
-        self.endings = Counter[Ending]()
+        self.outcomes = Counter[OperationOutcome]()
         self.served: set[str] = set()  # the servers that have served an operation since this was last cleared
         self.longest_gap_s = 0.0
         self.stale_reads = False
@@ -180,12 +180,14 @@ class Recorder:
                 self._violation = analysis
                 break
         self._changed.clear()
-        reads = (op for op in self._accounts.operations if op.function == "read" and op.ending is Ending.DONE)
+        reads = (
+            op for op in self._accounts.operations if op.function == "read" and op.outcome is OperationOutcome.DONE
+        )
         self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
-        checked = self.endings[Ending.DONE]
+        checked = self.outcomes[OperationOutcome.DONE]
         plain = Analysis(Verdict.VALID) if checked else Analysis(reason="no operation was done")
         worst = self._violation or next(iter(self._undecided.values()), plain)
-        return replace(worst, checked=checked, unknown=self.endings[Ending.UNKNOWN])
+        return replace(worst, checked=checked, unknown=self.outcomes[OperationOutcome.UNKNOWN])
 
     def take_tick(self) -> CheckTick:
         """Return what happened since the last call."""
@@ -196,14 +198,14 @@ class Recorder:
         lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
         waiting = [(replace(op, ended=self._ticked_at), consistency.WAITING_CELL) for _, op in self._waiting.values()]
         # A cell shows the worst that happened in it.
-        ordered = sorted(self._recent, key=lambda op: list(Ending).index(op.ending))
+        ordered = sorted(self._recent, key=lambda op: list(OperationOutcome).index(op.outcome))
         for op, mark in [*waiting, *((op, _choose_mark(op)) for op in ordered)]:
             first, last = (min(max(0, int((t - began) / cell_s)), len(lanes[0]) - 1) for t in (op.began, op.ended))
             if op.ended - op.began >= cell_s:
                 lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
             elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
                 lanes[int(op.client)][last] = mark
-        served = [op.ended - op.began for op in self._recent if op.ending is Ending.DONE or op.found]
+        served = [op.ended - op.began for op in self._recent if op.outcome is OperationOutcome.DONE or op.found]
         sent = dict(self._client.sent)
         tested = len(self._recent)
         self._recent = []
@@ -217,7 +219,7 @@ class Recorder:
 
     async def _run_client(self, client: int) -> None:
         ranges = self._ranges[client % CLIENT_GROUPS :: CLIENT_GROUPS]
-        while not self._is_stopping and self.endings.total() < MAX_OPERATIONS:
+        while not self._is_stopping and self.outcomes.total() < MAX_OPERATIONS:
             await asyncio.sleep(BEAT_S - read_loop_time() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
             part = ranges[int(read_loop_time() / BEAT_S) % len(ranges)]
             (step,) = ["read"] if part.is_away else self._random.choices([*self._shares], [*self._shares.values()])
@@ -253,12 +255,12 @@ class Recorder:
                 part.revisited_at = read_loop_time() + REVISIT_PERIOD_S
             if peer is None and result.found:
                 key.seen = value if isinstance(value, int) else None
-        if result.ending is Ending.DONE:
+        if result.outcome is OperationOutcome.DONE:
             part.is_away = False
         # A read changes nothing, so one without an answer was not done.
-        ending = Ending.DONE if result.ending is Ending.DONE else Ending.NOT_DONE
-        self._end(key, replace(operation, value=value, ending=ending, node=result.store))
-        return ending is Ending.DONE
+        outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
+        self._end(key, replace(operation, value=value, outcome=outcome, node=result.store))
+        return outcome is OperationOutcome.DONE
 
     async def _write(self, client: int, part: _Range, key: _Key, function: str) -> None:
         number = next(self._numbers)
@@ -271,14 +273,14 @@ class Recorder:
         else:
             stored = key.stored + b"%d" % number if function == "add" else key.stored
             result = await self._client.put(stored, b"%d" % number)
-        if result.ending is Ending.DONE:
+        if result.outcome is OperationOutcome.DONE:
             self._note_gaps()
             part.written_at = self._now()
             key.seen = number
-        key.unknown += result.ending is Ending.UNKNOWN
+        key.unknown += result.outcome is OperationOutcome.UNKNOWN
         part.is_away = bool(result.error)
         found = tuple(map(_decode, result.found))
-        self._end(key, replace(operation, ending=result.ending, node=result.store, found=found))
+        self._end(key, replace(operation, outcome=result.outcome, node=result.store, found=found))
 
     async def _read_bank(self, client: int) -> bool:
         """Return False if there is a bank, and it could not be read."""
@@ -287,8 +289,8 @@ class Recorder:
         operation = self._begin(client, self._accounts, "read", None)
         result = await self._bank.read_balances()
         value = result.found[0] if result.found else None
-        self._end(self._accounts, replace(operation, value=value, ending=result.ending, node=result.store))
-        return result.ending is Ending.DONE
+        self._end(self._accounts, replace(operation, value=value, outcome=result.outcome, node=result.store))
+        return result.outcome is OperationOutcome.DONE
 
     async def _transfer(self, client: int) -> None:
         assert self._bank is not None
@@ -296,11 +298,11 @@ class Recorder:
         amount = self._random.randint(1, MAX_TRANSFER)
         operation = self._begin(client, self._accounts, "transfer", {"from": source, "to": target, "amount": amount})
         result = await self._bank.transfer(source, target, amount)
-        self._end(self._accounts, replace(operation, ending=result.ending, node=result.store))
+        self._end(self._accounts, replace(operation, outcome=result.outcome, node=result.store))
 
     def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
         began = self._now()
-        operation = Operation(client, function, value, Ending.UNKNOWN, began, began, key.name)
+        operation = Operation(client, function, value, OperationOutcome.UNKNOWN, began, began, key.name)
         self._waiting[client] = key, operation
         self._sinks[key.model].add_invocation(operation)
         return operation
@@ -310,17 +312,19 @@ class Recorder:
         del self._waiting[int(operation.client)]
         key.operations.append(operation)
         self._recent.append(operation)
-        if operation.ending is Ending.DONE:
+        if operation.outcome is OperationOutcome.DONE:
             self.served.add(operation.node)
         self._changed[key] = None
-        self.endings[Ending.DONE if operation.found else operation.ending] += 1  # a refused swap has read its key
+        self.outcomes[OperationOutcome.DONE if operation.found else operation.outcome] += (
+            1  # a refused swap has read its key
+        )
         self._sinks[key.model].add_completion(operation)
 
 
 def _choose_mark(operation: Operation) -> str:
-    if operation.ending is Ending.DONE or operation.found:
+    if operation.outcome is OperationOutcome.DONE or operation.found:
         return consistency.CELL_BY_FUNCTION[operation.function]
-    return consistency.FAILED_CELL if operation.ending is Ending.NOT_DONE else consistency.UNKNOWN_CELL
+    return consistency.FAILED_CELL if operation.outcome is OperationOutcome.NOT_DONE else consistency.UNKNOWN_CELL
 
 
 def _decode(stored: bytes | None) -> int | str | None:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from console.model.consistency import Ending, Operation
+from console.model.consistency import Operation, OperationOutcome
 
 NO_VALUE: Any = object()  # in place of the value that a write sees, or that a read leaves
 STEPS_PER_STATE = 20  # a remembered state costs memory, so the budget limits that too
@@ -65,9 +65,9 @@ class StepBudget:
 def find_effect(operation: Operation) -> Effect:
     """Return the value that an operation saw, and the one that it may have left."""
     if operation.function == "read":
-        saw = operation.value if operation.ending is Ending.DONE else NO_VALUE
+        saw = operation.value if operation.outcome is OperationOutcome.DONE else NO_VALUE
         return Effect(saw, NO_VALUE)
-    if operation.ending is Ending.NOT_DONE:
+    if operation.outcome is OperationOutcome.NOT_DONE:
         saw = operation.found[0] if operation.found else NO_VALUE
         return Effect(saw, NO_VALUE)
     if operation.function == "cas":
@@ -85,9 +85,11 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     seen = {saw for _, saw, _ in effects}
     # An unknown write whose value nobody saw explains nothing, so it may as well never have happened.
     unknown = [
-        each for each, _, left in effects if each.ending is Ending.UNKNOWN and left is not NO_VALUE and left in seen
+        each
+        for each, _, left in effects
+        if each.outcome is OperationOutcome.UNKNOWN and left is not NO_VALUE and left in seen
     ]
-    certain = [each for each, saw, left in effects if each.ending is not Ending.UNKNOWN and saw is not left]
+    certain = [each for each, saw, left in effects if each.outcome is not OperationOutcome.UNKNOWN and saw is not left]
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
     # Most violations remain if an unknown write may take effect many times, and that search has far fewer states.

@@ -22,7 +22,7 @@ import aiomysql
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
-from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, Ending, format_database
+from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, OperationOutcome, format_database
 from console.model.own_load import RECORD_BYTES
 from console.model.platform import PlatformError
 from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
@@ -221,20 +221,20 @@ class SqlClient:
                 try:
                     if commits:
                         await _ask(connection, "BEGIN PESSIMISTIC")
-                    result = RawResult(Ending.DONE, name, await work(connection) or ())
+                    result = RawResult(OperationOutcome.DONE, name, await work(connection) or ())
                 except _DeclinedError as declined:
                     await _ask(connection, "ROLLBACK")
-                    result = RawResult(Ending.NOT_DONE, name, declined.args)
-                if is_committing := commits and result.ending is Ending.DONE:
+                    result = RawResult(OperationOutcome.NOT_DONE, name, declined.args)
+                if is_committing := commits and result.outcome is OperationOutcome.DONE:
                     await _ask(connection, "COMMIT")
             self._idle[name].append(connection)
             connection = None
             return result
         except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
             is_conflict = isinstance(error, aiomysql.Error) and bool(error.args) and error.args[0] in CONFLICT_CODES
-            ending = Ending.UNKNOWN if is_committing and not is_conflict else Ending.NOT_DONE
+            outcome = OperationOutcome.UNKNOWN if is_committing and not is_conflict else OperationOutcome.NOT_DONE
             reason = _describe_error(error)
-            return RawResult(ending, name, error=clean_line(f"{name}: {reason}" if name else reason, 200))
+            return RawResult(outcome, name, error=clean_line(f"{name}: {reason}" if name else reason, 200))
         finally:
             if connection is not None:
                 connection.close()

@@ -30,7 +30,7 @@ EVIDENCE_CELL = "!"
 _RANK_BY_CELL = {IDLE_CELL: -1, WAITING_CELL: 1, FAILED_CELL: 2, UNKNOWN_CELL: 3, EVIDENCE_CELL: 4}  # done: 0
 
 
-class Ending(StrEnum):
+class OperationOutcome(StrEnum):
     """The three outcomes of an operation, in Jepsen's words."""
 
     DONE = "ok"
@@ -54,7 +54,7 @@ class Operation(Struct, frozen=True, omit_defaults=True):
     # The value of a write or add, `(expected, new)` of a cas, or the answer of a read, which for a set is a list.
     # A bank has `{from, to, amount}` and `{account: balance}`, as a mapping or as its pairs.
     value: Any
-    ending: Ending
+    outcome: OperationOutcome = field(name="ending")
     began: float
     ended: float
     key: int | str | None = None

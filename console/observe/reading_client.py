@@ -9,7 +9,7 @@ import msgspec
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
-from console.model.consistency import Ending
+from console.model.consistency import OperationOutcome
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.reads import READER, ROUND_KIND
@@ -91,7 +91,7 @@ class ReadingClient:
     async def _exchange(self, request: ReadRequest) -> None:
         result = await self._client.touch(request.key, request.store)
         self._last_error = result.error or self._last_error
-        self._rounds.take_answer(request, is_served=result.ending is Ending.DONE)
+        self._rounds.take_answer(request, is_served=result.outcome is OperationOutcome.DONE)
 
     async def _keep_sampling(self) -> None:
         """Follow splits and merges. The sample stays while a read waits, and while PD is away."""

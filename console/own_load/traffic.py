@@ -13,7 +13,7 @@ from random import Random
 from typing import Protocol
 
 from console.consistency.keys import RETRY_S, format_prefix
-from console.model.consistency import Ending
+from console.model.consistency import OperationOutcome
 from console.model.own_load import READ_SHARE_BY_WORKLOAD, RECORD_BYTES, LoadTick
 from console.model.platform import PlatformError
 from console.tikv.raw_client import RawResult
@@ -131,7 +131,7 @@ class Traffic:
             await self._may_send.wait()
             result = await (self._client.get(key) if is_read else self._client.put(key, value))
             waited_s = self._now() - max(began, self._resumed_at)
-            if result.ending is Ending.DONE:
+            if result.outcome is OperationOutcome.DONE:
                 self._count += 1
                 self._spent_s += waited_s
                 return

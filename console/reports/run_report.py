@@ -136,7 +136,7 @@ def _build_consistency(run: Run) -> list[str]:
             operation = f"{op.function} {clean_line(json.dumps(op.value), 60)}" + "".join(
                 f", found {v}" for v in op.found
             )
-            cells = (op.client, op.key, operation, op.node, op.ending, f"{op.began:.3f}", f"{op.ended:.3f}")
+            cells = (op.client, op.key, operation, op.node, op.outcome, f"{op.began:.3f}", f"{op.ended:.3f}")
             lines.append(f"| {' | '.join(_escape_cell(str(cell)) for cell in cells)} |")
         lines.append("")
     return [*lines, "```", *check["lanes"], "```", "", LANES_LEGEND, ""]

@@ -17,7 +17,7 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from console.boundary.protobuf import build_messages
-from console.model.consistency import Ending
+from console.model.consistency import OperationOutcome
 from console.model.platform import PlatformError
 
 from .cluster_identity import ClusterIdentity
@@ -74,7 +74,7 @@ class Checksum(NamedTuple):
 class RawResult:
     """The outcome of one request."""
 
-    ending: Ending
+    outcome: OperationOutcome
     store: str = ""
     # The value of a read or the one that a refused swap met, or the keys of a scan, as a tuple of one.
     found: tuple[Any, ...] = ()
@@ -143,7 +143,7 @@ class RawClient:
         result, answer = await self._call("RawChecksum", start, fields, region, store, _REPLICA_READ)
         if answer is None:
             return result
-        return RawResult(Ending.DONE, result.store, (Checksum(answer.checksum, answer.total_kvs),))
+        return RawResult(OperationOutcome.DONE, result.store, (Checksum(answer.checksum, answer.total_kvs),))
 
     async def touch(self, key: bytes, store: int) -> RawResult:
         """Let a store read a key without fetching its value. Only the leader of its region does so.
@@ -153,7 +153,7 @@ class RawClient:
         """
         region = await self.find_region(key)
         if region is not None and store not in region.peers:
-            return RawResult(Ending.NOT_DONE, error=f"store {store} no longer holds the region")
+            return RawResult(OperationOutcome.NOT_DONE, error=f"store {store} no longer holds the region")
         fields = {"ranges": [{"start_key": key, "end_key": key + b"\0"}]}
         result, answer = await self._call("RawChecksum", key, fields, region, store)
         if region is not None and answer is not None:
@@ -170,7 +170,9 @@ class RawClient:
         result, answer = await self._call("RawCompareAndSwap", key, fields)
         if answer is None or answer.succeed:
             return result
-        return RawResult(Ending.NOT_DONE, result.store, (None if answer.previous_not_exist else answer.previous_value,))
+        return RawResult(
+            OperationOutcome.NOT_DONE, result.store, (None if answer.previous_not_exist else answer.previous_value,)
+        )
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
         """List the keys that have a prefix, region by region; it ends with the answer that brings `most` together."""
@@ -185,11 +187,11 @@ class RawClient:
             if answer is None:
                 return result
             if any(pair.HasField("error") for pair in answer.kvs):  # A failed scan has one pair, with its error.
-                return RawResult(Ending.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
+                return RawResult(OperationOutcome.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
             keys += (pair.key for pair in answer.kvs if start <= pair.key < stop)
             start = keys[-1] + b"\0" if keys and len(answer.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
             if start >= end or len(keys) >= most:
-                return RawResult(Ending.DONE, result.store, (keys,))
+                return RawResult(OperationOutcome.DONE, result.store, (keys,))
 
     async def delete(self, keys: list[bytes]) -> RawResult:
         """Delete those of the sorted keys that are in the region of the first."""
@@ -244,7 +246,7 @@ class RawClient:
         """Send one request, once. Returns its outcome, and the answer if it was served."""
         region = region or await self.find_region(key)
         if region is None:
-            return RawResult(Ending.NOT_DONE, error="PD does not say where the key is"), None
+            return RawResult(OperationOutcome.NOT_DONE, error="PD does not say where the key is"), None
         is_to_leader = store is None or store not in region.peers
         store = region.leader if store is None or is_to_leader else store
         peer = {"id": region.peers[store], "store_id": store}
@@ -254,7 +256,7 @@ class RawClient:
             name, channel = await self.connect(store)
         except PlatformError as error:
             _try_next_peer(region, store)
-            return RawResult(Ending.NOT_DONE, error=str(error)), None
+            return RawResult(OperationOutcome.NOT_DONE, error=str(error)), None
         self.sent[name] += 1
         try:
             async with asyncio.timeout(DEADLINE_S):
@@ -265,17 +267,17 @@ class RawClient:
             _try_next_peer(region, store)
             if _is_id_refused(error):
                 await self._identity.note_refusal(name)
-                return RawResult(Ending.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
-            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
+                return RawResult(OperationOutcome.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
+            return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
         if answer.HasField("region_error"):
             if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
                 region.former = None
             return _read_refusal(answer.region_error, region, store, name), None
         if text := getattr(answer, "error", ""):
-            return RawResult(Ending.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
+            return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
         if is_to_leader:
             region.note_leader(store)
-        return RawResult(Ending.DONE, name), answer
+        return RawResult(OperationOutcome.DONE, name), answer
 
     async def _exchange(self, channel: Channel, method: str, request: Any) -> Any:
         reply = _RAW_MESSAGES[f"{method}Answer"]
@@ -308,7 +310,7 @@ def _is_id_refused(error: Exception) -> bool:
 def _add_value(result: RawResult, answer: Any) -> RawResult:
     if answer is None:
         return result
-    return RawResult(Ending.DONE, result.store, (None if answer.not_found else answer.value,))
+    return RawResult(OperationOutcome.DONE, result.store, (None if answer.not_found else answer.value,))
 
 
 def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
@@ -316,8 +318,8 @@ def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> R
         region.leader = hinted
     else:
         _try_next_peer(region, store)
-    ending = Ending.NOT_DONE if any(map(refusal.HasField, _REFUSING_ERRORS)) else Ending.UNKNOWN
-    return RawResult(ending, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
+    outcome = OperationOutcome.NOT_DONE if any(map(refusal.HasField, _REFUSING_ERRORS)) else OperationOutcome.UNKNOWN
+    return RawResult(outcome, name, error=f"{name}: {refusal.message[:200] or 'a region error'}")
 
 
 def _try_next_peer(region: RegionRoute, failed: int) -> None:

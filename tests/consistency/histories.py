@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from console.model.consistency import Ending, Operation
+from console.model.consistency import Operation, OperationOutcome
 
 END_OF_HISTORY = '{"type": "end"}\n'
 
@@ -89,11 +89,15 @@ def format_lines(events: Iterable[dict[str, Any]]) -> str:
 def has_order(operations: Sequence[Operation], value: Any = None) -> bool:
     """Return whether some order explains the operations of one register, by trying every one."""
     left = [
-        replace(each, function="read", value=each.found[0], ending=Ending.DONE, found=()) if each.found else each
+        replace(each, function="read", value=each.found[0], outcome=OperationOutcome.DONE, found=())
+        if each.found
+        else each
         for each in operations
-        if each.found or each.ending is Ending.DONE or (each.ending is Ending.UNKNOWN and each.function != "read")
+        if each.found
+        or each.outcome is OperationOutcome.DONE
+        or (each.outcome is OperationOutcome.UNKNOWN and each.function != "read")
     ]
-    ends = [each.ended for each in left if each.ending is Ending.DONE]
+    ends = [each.ended for each in left if each.outcome is OperationOutcome.DONE]
     for each in left if ends else ():
         saw, new = {"read": (each.value,) * 2, "write": (value, each.value), "cas": each.value}[each.function]
         if each.began <= min(ends) and saw == value and has_order([o for o in left if o is not each], new):

@@ -14,12 +14,12 @@ import pytest
 
 from console.consistency.checker import check_history
 from console.consistency.history import History
-from console.model.consistency import Ending, Model, Operation, Verdict
+from console.model.consistency import Model, Operation, OperationOutcome, Verdict
 
 from .histories import END_OF_HISTORY, build_porcupine, format_lines, generate_case, generate_events, has_order
 
 KNOWN_HISTORIES = os.environ.get("CHAOS_KNOWN_HISTORIES", "")
-DONE, NOT_DONE, UNKNOWN = Ending
+DONE, NOT_DONE, UNKNOWN = OperationOutcome
 
 
 def read_events(events: Any, folder: Path) -> History:
@@ -64,7 +64,7 @@ def test_it_agrees_with_porcupine(tmp_path: Path) -> None:
     assert min(Counter(answers).values()) > 600
 
 
-def build_operations(*rows: tuple[str, Any] | tuple[str, Any, Ending]) -> list[Operation]:
+def build_operations(*rows: tuple[str, Any] | tuple[str, Any, OperationOutcome]) -> list[Operation]:
     """Return operations that follow each other, one a second, each of another client."""
     return [Operation(n, row[0], row[1], (*row, DONE)[2], n, n + 0.5) for n, row in enumerate(rows, 1)]
 

@@ -13,7 +13,7 @@ from console.boundary.caps import Cap
 from console.cli.main import run as run_command
 from console.consistency import history, history_text
 from console.consistency.history import HistoryWriter
-from console.model.consistency import Ending, Operation
+from console.model.consistency import Operation, OperationOutcome
 
 from .histories import format_lines
 
@@ -154,9 +154,9 @@ def test_the_folder_of_a_run_stands_for_its_one_history(tmp_path: Path, capsys: 
 def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check: Any, tmp_path: Path) -> None:
     with HistoryWriter(tmp_path / "own.jsonl") as writer:
         for operation in (
-            Operation(3, "write", 40, Ending.UNKNOWN, 1.0, 2.0, "r1"),
-            Operation(3, "write", 41, Ending.DONE, 11.8, 11.9, "r1"),
-            Operation(3, "cas", (7, 8), Ending.NOT_DONE, 12.4, 12.5, "r1", "tikv2", (None,)),
+            Operation(3, "write", 40, OperationOutcome.UNKNOWN, 1.0, 2.0, "r1"),
+            Operation(3, "write", 41, OperationOutcome.DONE, 11.8, 11.9, "r1"),
+            Operation(3, "cas", (7, 8), OperationOutcome.NOT_DONE, 12.4, 12.5, "r1", "tikv2", (None,)),
         ):
             writer.add_invocation(operation)
             writer.add_completion(operation)
@@ -181,9 +181,9 @@ def test_what_clojure_prints_beside_the_operations_is_skipped(check: Any) -> Non
     assert check(bank + bank.replace("5M", "nil"), "--model", "bank")[0] == 1
 
 
-def do(function: str, asked: Any, answered: Any = ..., ending: str = "ok") -> list[tuple[Any, ...]]:
+def do(function: str, asked: Any, answered: Any = ..., outcome: str = "ok") -> list[tuple[Any, ...]]:
     """Return the two events of an operation."""
-    return [(0, "invoke", function, asked), (0, ending, function, asked if answered is ... else answered)]
+    return [(0, "invoke", function, asked), (0, outcome, function, asked if answered is ... else answered)]
 
 
 def read(answered: Any) -> list[tuple[Any, ...]]:

@@ -22,7 +22,14 @@ from console.demo.tape.virtual_session import (
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
 from console.faults.fault_catalogue import FAULTS
-from console.model.consistency import MIN_TESTED_OPERATIONS, CheckPhase, CheckRequest, CheckState, Ending, Verdict
+from console.model.consistency import (
+    MIN_TESTED_OPERATIONS,
+    CheckPhase,
+    CheckRequest,
+    CheckState,
+    OperationOutcome,
+    Verdict,
+)
 from console.model.fault import InjectionRequest, Refusal
 from console.model.vocabulary import FaultWord
 from console.session.live import Session
@@ -137,11 +144,14 @@ def test_a_former_leader_is_remembered_until_it_refuses_a_read() -> None:
             await client.get(key)
             lab.world.raft.transfer_leader(lab.world.raft.regions[region.id], max(region.peers))
             await asyncio.sleep(1)
-            assert [(await client.get(key)).ending for _ in range(2)] == [Ending.NOT_DONE, Ending.DONE]
+            assert [(await client.get(key)).outcome for _ in range(2)] == [
+                OperationOutcome.NOT_DONE,
+                OperationOutcome.DONE,
+            ]
             region.leader = former
-            assert (await client.put(key, b"1")).ending is Ending.NOT_DONE
+            assert (await client.put(key, b"1")).outcome is OperationOutcome.NOT_DONE
             assert client.find_former_leader(key) == former
-            assert (await client.get(key, former)).ending is Ending.NOT_DONE
+            assert (await client.get(key, former)).outcome is OperationOutcome.NOT_DONE
             assert client.find_former_leader(key) is None
             await client.close()
 
@@ -258,9 +268,9 @@ def test_a_scan_that_failed_is_no_empty_set(monkeypatch: pytest.MonkeyPatch) -> 
     async def fail(*_: object) -> Any:
         return raw_client._RAW_MESSAGES["RawScanAnswer"].FromString(b"\x12\x05\x0a\x03\x1a\x01x")  # kvs.error.abort
 
-    async def play() -> Ending:
+    async def play() -> OperationOutcome:
         async with open_virtual_session(1) as session:
-            return (await WorldRawClient(get_world_lab(session)).scan(b"key", 10)).ending
+            return (await WorldRawClient(get_world_lab(session)).scan(b"key", 10)).outcome
 
     monkeypatch.setattr(WorldRawClient, "_exchange", fail)
-    assert run_in_virtual_time(play()) is Ending.NOT_DONE
+    assert run_in_virtual_time(play()) is OperationOutcome.NOT_DONE

@@ -16,7 +16,7 @@ from console.consistency.keys import split_ranges
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldLoad, WorldRawClient, WorldRecorder
-from console.model.consistency import Ending, Verdict
+from console.model.consistency import OperationOutcome, Verdict
 from console.model.own_load import LoadPhase
 from console.own_load.config import LoadConfig
 from console.settings import Settings
@@ -116,7 +116,7 @@ def test_a_store_that_refuses_the_id_ends_the_work_while_pd_is_silent(monkeypatc
         await client.read_region(b"key")
         replace_cluster(lab)
         monkeypatch.setattr(lab.pd, "members", list_no_members)
-        assert (await client.put(b"key", b"1")).ending is Ending.NOT_DONE
+        assert (await client.put(b"key", b"1")).outcome is OperationOutcome.NOT_DONE
         with pytest.raises(ClusterReplacedError, match="refuses the id"):
             cluster.raise_if_replaced()
 

@@ -24,7 +24,7 @@ from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtua
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
 from console.model.component import Role
-from console.model.consistency import CheckRequest, CheckState, Ending, Model, Verdict
+from console.model.consistency import CheckRequest, CheckState, Model, OperationOutcome, Verdict
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings, SqlSettings
@@ -122,7 +122,7 @@ def test_no_statement_goes_to_the_tidb_of_another_cluster(server: SqlStandIn) ->
         cluster = ClusterIdentity(lab.pd, "7")
         server.intercept = pytest.fail
         result = await SqlClient(lab, "a", SqlSettings(), cluster).put(b"k", b"v")
-        assert (result.ending, cluster.is_gone) == (Ending.NOT_DONE, True)
+        assert (result.outcome, cluster.is_gone) == (OperationOutcome.NOT_DONE, True)
         ticking.cancel()
 
     run_in_virtual_time(play())
@@ -172,18 +172,18 @@ def test_a_planted_bug_is_found(server: SqlStandIn, tmp_path: Path, statement: s
 
 
 @pytest.mark.parametrize(
-    ("failing", "error", "ending"),
+    ("failing", "error", "outcome"),
     [
-        ("INSERT", aiomysql.OperationalError(2013, "Lost connection"), Ending.NOT_DONE),
-        ("COMMIT", aiomysql.OperationalError(9007, "Write conflict"), Ending.NOT_DONE),
-        ("COMMIT", aiomysql.OperationalError(2013, "Lost connection"), Ending.UNKNOWN),
-        ("COMMIT", aiomysql.OperationalError(9005, "Region is unavailable"), Ending.UNKNOWN),
-        ("COMMIT", TimeoutError(), Ending.UNKNOWN),
-        ("COMMIT", IndexError("garbage"), Ending.UNKNOWN),
+        ("INSERT", aiomysql.OperationalError(2013, "Lost connection"), OperationOutcome.NOT_DONE),
+        ("COMMIT", aiomysql.OperationalError(9007, "Write conflict"), OperationOutcome.NOT_DONE),
+        ("COMMIT", aiomysql.OperationalError(2013, "Lost connection"), OperationOutcome.UNKNOWN),
+        ("COMMIT", aiomysql.OperationalError(9005, "Region is unavailable"), OperationOutcome.UNKNOWN),
+        ("COMMIT", TimeoutError(), OperationOutcome.UNKNOWN),
+        ("COMMIT", IndexError("garbage"), OperationOutcome.UNKNOWN),
     ],
 )
 def test_only_a_conflict_tells_that_a_commit_was_not_done(
-    server: SqlStandIn, monkeypatch: pytest.MonkeyPatch, failing: str, error: Exception, ending: Ending
+    server: SqlStandIn, monkeypatch: pytest.MonkeyPatch, failing: str, error: Exception, outcome: OperationOutcome
 ) -> None:
     def fail(statement: str) -> str:
         if statement.startswith(failing):
@@ -194,7 +194,7 @@ def test_only_a_conflict_tells_that_a_commit_was_not_done(
         client = build_client(SqlSettings("checker", "env:OF_TIDB"))
         await client.create_tables([b"a"])
         server.intercept = fail
-        assert (await client.put(b"k", b"1")).ending is ending
+        assert (await client.put(b"k", b"1")).outcome is outcome
         assert (await client.get(b"k")).found == (None,)
 
     monkeypatch.setenv("OF_TIDB", "Grüße-密码")

@@ -24,9 +24,9 @@ from console.model.consistency import (
     CheckPhase,
     CheckState,
     CheckTick,
-    Ending,
     Model,
     Operation,
+    OperationOutcome,
     Verdict,
 )
 from console.model.experiment import Run, Status
@@ -47,7 +47,7 @@ from .test_protocol import FakeWorld, build_experiment, run_experiment
 from .test_running import load_experiment
 
 VALID = Analysis(Verdict.VALID, checked=4812, unknown=7)
-STALE_READ = Operation(3, "read", 41, Ending.DONE, 30.0, 30.1, "r1", "tikv2")
+STALE_READ = Operation(3, "read", 41, OperationOutcome.DONE, 30.0, 30.1, "r1", "tikv2")
 VIOLATED = Analysis(Verdict.VIOLATED, "Client 3 read 41.", (STALE_READ,), 4812, 7)
 
 UNEQUAL = (OracleResult(Oracle.REPLICAS, 1, "tikv1 lacks a key"),)

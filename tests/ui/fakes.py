@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.cluster_level import Level
-from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Ending, Operation, Verdict
+from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
 from console.model.fault import InjectionState
 from console.model.listed_rows import (
@@ -557,8 +557,8 @@ def build_checking(*, is_violated: bool = False) -> View:
     analysis = Analysis(Verdict.VALID, checked=4812, unknown=7)
     if is_violated:
         evidence = (
-            Operation(5, "write", 44, Ending.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
-            Operation(3, "read", 41, Ending.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
+            Operation(5, "write", 44, OperationOutcome.DONE, FAULT_AT + 3.88, FAULT_AT + 3.9, "r1", "tikv0"),
+            Operation(3, "read", 41, OperationOutcome.DONE, FAULT_AT + 6.4, FAULT_AT + 6.41, "r1", "tikv2"),
         )
         reason = "Client 3 read 41 from tikv2 at 294.4 s, although the write of 44 was acknowledged at 291.9 s."
         analysis = Analysis(Verdict.VIOLATED, reason, evidence, 4812, 7)

@@ -12,7 +12,7 @@ import itertools
 from console.consistency.config import CheckConfig
 from console.consistency.keys import format_prefix
 from console.faults.lab import Lab
-from console.model.consistency import MIN_TESTED_OPERATIONS, Ending
+from console.model.consistency import MIN_TESTED_OPERATIONS, OperationOutcome
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import pluralize
@@ -45,10 +45,10 @@ class FollowerReadChecker(Checker):
     async def _write_and_read(self, key: bytes, value: bytes) -> None:
         client = self._clients.raw
         write = await client.put(key, value)
-        if write.ending is not Ending.DONE:
+        if write.outcome is not OperationOutcome.DONE:
             return
         for read in await asyncio.gather(*(client.read_replica(key, store) for store in client.list_followers(key))):
-            if read.ending is not Ending.DONE:
+            if read.outcome is not OperationOutcome.DONE:
                 continue
             self._read_count += 1
             if read.found != (value,):

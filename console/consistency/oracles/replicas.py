@@ -16,7 +16,7 @@ from console.consistency.config import CheckConfig
 from console.consistency.keys import RETRY_S, format_prefix
 from console.faults.lab import Lab, read_loop_time
 from console.faults.pd import admin as pd_admin
-from console.model.consistency import Ending
+from console.model.consistency import OperationOutcome
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import join_words, pluralize
@@ -70,7 +70,7 @@ class ReplicaChecker(Checker):
         deadline = read_loop_time() + WRITE_TIMEOUT_S
         for number in range(BALLAST_KEYS):
             key = prefix + b"%03d" % number
-            while (await self._clients.raw.put(key, key.ljust(BALLAST_BYTES))).ending is not Ending.DONE:
+            while (await self._clients.raw.put(key, key.ljust(BALLAST_BYTES))).outcome is not OperationOutcome.DONE:
                 if read_loop_time() > deadline:
                     return False
                 await asyncio.sleep(RETRY_S)
@@ -143,7 +143,7 @@ class ReplicaChecker(Checker):
         if region is None or not _covers(region, end):
             return None
         results = await asyncio.gather(*(client.read_checksum(region, store, start, end) for store in region.peers))
-        if any(result.ending is not Ending.DONE for result in results):
+        if any(result.outcome is not OperationOutcome.DONE for result in results):
             return None
         return {result.store: result.found[0] for result in results}
 

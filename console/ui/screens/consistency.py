@@ -7,7 +7,7 @@ from itertools import groupby
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.consistency import CheckPreview, CheckRequest, CheckState, Ending, Operation, format_counts
+from console.model.consistency import CheckPreview, CheckRequest, CheckState, Operation, OperationOutcome, format_counts
 from console.model.private_text import hide_private
 from console.model.view import View
 from console.ui.host import BLANK_VIEW
@@ -131,7 +131,9 @@ def draw_evidence(evidence: tuple[Operation, ...], columns: int) -> list[Line]:
     for op, text in zip(evidence, texts, strict=True):
         first = times.index(op.began) * step
         last = times.index(op.ended) * step
-        bar = line(" " * first, ("├" + "─" * (last - first - 1) + "┤", "bad" if op.ending is Ending.DONE else "act"))
+        bar = line(
+            " " * first, ("├" + "─" * (last - first - 1) + "┤", "bad" if op.outcome is OperationOutcome.DONE else "act")
+        )
         rows.append(line(*_label(f"client {op.client}"), *pad(bar, (len(times) - 1) * step + 3), text))
     return rows
 
@@ -146,9 +148,13 @@ def _describe_operation(op: Operation) -> str:
         shown = "nothing"
     else:
         shown = value
-    ending = {Ending.DONE: "", Ending.NOT_DONE: ", not done", Ending.UNKNOWN: ", unknown"}[op.ending]
+    outcome = {
+        OperationOutcome.DONE: "",
+        OperationOutcome.NOT_DONE: ", not done",
+        OperationOutcome.UNKNOWN: ", unknown",
+    }[op.outcome]
     what = f"{op.function} found {shown}" if op.found else f"{op.function} {shown}"
-    return f"{what}{f' at {op.node}' if op.node else ''}{ending}, {op.began:.3f} to {op.ended:.3f} s"
+    return f"{what}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f} s"
 
 
 class Lanes(Listing):
