@@ -20,7 +20,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import HttpAnswer, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import tunnel_pool
-from console.platforms.kubernetes.checks import TUNNEL_RIGHTS
+from console.platforms.kubernetes.checks import TUNNEL_PERMISSIONS
 from console.platforms.kubernetes.faults.clock_skew import PodClockSkew
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
@@ -157,7 +157,9 @@ async def test_a_dead_store_hangs_up_and_a_dead_server_tells_nothing(lab: KubeLa
 
 @pytest.mark.parametrize(("flaw", "said"), [("ca", "cannot be verified"), ("right", "portforward")])
 async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, flaw: str, said: str) -> None:
-    kube.denied.update(f"{right.verb} {right.resource}" for right in TUNNEL_RIGHTS if flaw == "right")
+    kube.denied.update(
+        f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS if flaw == "right"
+    )
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
     try:
         async with asyncio.timeout(PATIENCE_S):
@@ -188,11 +190,13 @@ async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServe
         kill_watchdog(tmp_path / "console.db")
 
 
-async def test_the_doctor_asks_for_the_rights_of_tls(
+async def test_the_doctor_asks_for_the_permissions_of_tls(
     kube: KubeServer, pki: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("console.cli.doctor.load_settings", lambda: build_settings(pki))
-    kube.denied.update({"get pods/proxy", *(f"{right.verb} {right.resource}" for right in TUNNEL_RIGHTS)})
+    kube.denied.update(
+        {"get pods/proxy", *(f"{permission.verb} {permission.resource}" for permission in TUNNEL_PERMISSIONS)}
+    )
     (missing,) = [check for check in await _check_platform(ADDRESS) if check.name == "rights"]
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 

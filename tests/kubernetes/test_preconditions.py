@@ -11,7 +11,13 @@ import pytest_asyncio
 
 from console.faults.kind import InjectionSpec
 from console.model.platform import PlatformError
-from console.platforms.kubernetes.checks import NEEDED_RIGHTS, OBJECT_KINDS, PROXY_RIGHTS, Right, check_all
+from console.platforms.kubernetes.checks import (
+    NEEDED_PERMISSIONS,
+    OBJECT_KINDS,
+    PROXY_PERMISSIONS,
+    Permission,
+    check_all,
+)
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.platform import KubePlatform
@@ -37,14 +43,16 @@ async def test_nothing_is_missing(lab: KubeLab) -> None:
     assert accepted.count(",") == len(OBJECT_KINDS) - 1
 
 
-@parametrize_first_quick("right", [*NEEDED_RIGHTS, *PROXY_RIGHTS], ids=lambda r: f"{r.verb} {r.resource}")
+@parametrize_first_quick(
+    "permission", [*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS], ids=lambda r: f"{r.verb} {r.resource}"
+)
 async def test_a_missing_right_is_named_with_its_rule(
-    lab: KubeLab, server: SimServer, kube: KubeServer, right: Right
+    lab: KubeLab, server: SimServer, kube: KubeServer, permission: Permission
 ) -> None:
-    server.call(lambda _: kube.denied.add(f"{right.verb} {right.resource}"))
+    server.call(lambda _: kube.denied.add(f"{permission.verb} {permission.resource}"))
     (missing,) = [p for p in await check_all(lab) if p.ok is False]
-    assert right.purpose in missing.message
-    assert f"resources: [{right.resource}], verbs: [{right.verb}]" in missing.remedy
+    assert permission.purpose in missing.message
+    assert f"resources: [{permission.resource}], verbs: [{permission.verb}]" in missing.remedy
 
 
 async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube: KubeServer) -> None:

@@ -15,7 +15,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
 from console.observe.instance_source import SourceOutlet
 from console.observe.pace import FIXED_PACE
-from console.platforms.kubernetes.checks import NEEDED_RIGHTS, PROXY_RIGHTS, ROLE_FILE, check_all
+from console.platforms.kubernetes.checks import NEEDED_PERMISSIONS, PROXY_PERMISSIONS, ROLE_FILE, check_all
 from console.platforms.kubernetes.lab import KubeLab
 from console.platforms.kubernetes.namespace import KubePods
 from console.platforms.kubernetes.source import OutdatedError, PodSource
@@ -31,7 +31,7 @@ from .conftest import ADDRESS
 from .real_api_server import CUTS, PATIENCE_S, PODS, RealApiServer, wait_until
 
 PROGRAMS = os.environ.get("CHAOS_KUBE_PROGRAMS", "")
-RIGHTS_PATH = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb"
+PERMISSIONS_PATH = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb"
 ROLE, BINDING = yaml.safe_load_all((Path(__file__).parents[2] / ROLE_FILE).read_text())
 pytestmark = [
     pytest.mark.skipif(not PROGRAMS, reason="a real Kubernetes API server is started by .ci/kube"),
@@ -47,8 +47,8 @@ async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealAp
         environment.setenv("KUBECONFIG", str(server.kubeconfig))
         try:
             await server.start()
-            await server.admin.ask("POST", f"{RIGHTS_PATH}/roles", ROLE)
-            await server.admin.ask("POST", f"{RIGHTS_PATH}/rolebindings", BINDING)
+            await server.admin.ask("POST", f"{PERMISSIONS_PATH}/roles", ROLE)
+            await server.admin.ask("POST", f"{PERMISSIONS_PATH}/rolebindings", BINDING)
             await wait_for_remedies()
             yield server
         finally:
@@ -86,9 +86,11 @@ async def wait_for_remedies(*rules: str) -> None:
 
 
 async def test_each_missing_right_is_named(real: RealApiServer) -> None:
-    rights, path = (*NEEDED_RIGHTS, *PROXY_RIGHTS), f"{RIGHTS_PATH}/roles/chaos-console"
-    for missing in rights:
-        rules = [{"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in rights if r != missing]
+    permissions, path = (*NEEDED_PERMISSIONS, *PROXY_PERMISSIONS), f"{PERMISSIONS_PATH}/roles/chaos-console"
+    for missing in permissions:
+        rules = [
+            {"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in permissions if r != missing
+        ]
         await real.admin.ask("PATCH", path, {"rules": rules})
         await wait_for_remedies(f"resources: [{missing.resource}], verbs: [{missing.verb}]")
     await real.admin.ask("PATCH", path, {"rules": ROLE["rules"]})

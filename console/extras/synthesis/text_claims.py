@@ -23,7 +23,7 @@ _OBSERVATION_PATTERN = re.compile(
 _GUESS_PATTERN = re.compile(
     r"\b(?:i (?:think|guess|believe|assume|heard)|probably|maybe|perhaps|might)\b", re.IGNORECASE
 )
-_WISH_PATTERN = re.compile(r"\b(?:should|shouldn't|must|ought|let's|want|prefer|propose)\b", re.IGNORECASE)
+_GOAL_PATTERN = re.compile(r"\b(?:should|shouldn't|must|ought|let's|want|prefer|propose)\b", re.IGNORECASE)
 MAX_FOUND = 50
 MIN_OVERLAP = 0.66  # shared words, as a share of those of the shorter subject
 MIN_LIKENESS = 0.33  # shared words, as a share of those of both subjects
@@ -53,11 +53,11 @@ def propose_resolution(first: Claim, second: Claim, figures: tuple[str, str] | N
     if _rate_support(weaker) < _rate_support(stronger):
         reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"
         return f"work with the statement of {stronger.source} ({stronger.evidence}), because {reason}"
-    wishes = [claim for claim in (first, second) if _WISH_PATTERN.search(claim.says)]
-    if len(wishes) == 1:
-        wish = f"{wishes[0].source} ({wishes[0].evidence})"
-        return f"take the statement of {wish} as the goal, and the other as the state to change"
-    if wishes:
+    goals = [claim for claim in (first, second) if _GOAL_PATTERN.search(claim.says)]
+    if len(goals) == 1:
+        goal = f"{goals[0].source} ({goals[0].evidence})"
+        return f"take the statement of {goal} as the goal, and the other as the state to change"
+    if goals:
         return (
             "both are wishes: try the one that is easier to revert, and agree first on the result that ends the trial"
         )

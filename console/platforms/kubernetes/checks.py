@@ -30,7 +30,7 @@ _NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults
 
 
 @dataclass(frozen=True, slots=True)
-class Right:
+class Permission:
     """A right that the console needs in the namespace."""
 
     verb: str
@@ -41,41 +41,43 @@ class Right:
 
 OBJECT_KINDS = (*CHAOS_KINDS, PodClockSkew())
 _USED_CHAOS = sorted({RESOURCE_BY_KIND[kind.object_kind] for kind in OBJECT_KINDS})
-NEEDED_RIGHTS: tuple[Right, ...] = (
-    *(Right(verb, "pods", "nothing is seen") for verb in ("get", "list", "watch")),
-    Right("delete", "pods", "no stop"),
-    Right("get", "pods/log", "clients and logs are not read"),
-    Right("get", "namespaces", f"the label {to_kube_label(ALLOW_LABEL)} is not seen, so no fault is allowed"),
+NEEDED_PERMISSIONS: tuple[Permission, ...] = (
+    *(Permission(verb, "pods", "nothing is seen") for verb in ("get", "list", "watch")),
+    Permission("delete", "pods", "no stop"),
+    Permission("get", "pods/log", "clients and logs are not read"),
+    Permission("get", "namespaces", f"the label {to_kube_label(ALLOW_LABEL)} is not seen, so no fault is allowed"),
     *(
-        Right(verb, resource, "no fault of this kind", CHAOS_GROUP)
+        Permission(verb, resource, "no fault of this kind", CHAOS_GROUP)
         for resource in _USED_CHAOS
         for verb in ("get", "list", "create", "patch", "delete")
     ),
 )
 # Without these, faults work; only one that a node cannot apply has to be withdrawn by hand.
-WITHDRAWAL_RIGHTS = tuple(
-    Right(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
+WITHDRAWAL_PERMISSIONS = tuple(
+    Permission(verb, resource, "a fault that a node cannot apply locks the lab", CHAOS_GROUP)
     for resource in POD_RESOURCE_BY_KIND.values()
     for verb in ("get", "patch")
 )
-PROXY_RIGHTS = (
-    Right("get", "pods/proxy", "PD and the stores are not asked"),
-    Right("create", "pods/proxy", "no fault of PD's settings"),
-    Right("delete", "pods/proxy", "no fault of PD's settings can be taken back"),
+PROXY_PERMISSIONS = (
+    Permission("get", "pods/proxy", "PD and the stores are not asked"),
+    Permission("create", "pods/proxy", "no fault of PD's settings"),
+    Permission("delete", "pods/proxy", "no fault of PD's settings can be taken back"),
 )
 # Older API servers ask for `get`, newer ones for `create` as well.
-TUNNEL_RIGHTS = tuple(Right(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create"))
+TUNNEL_PERMISSIONS = tuple(
+    Permission(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create")
+)
 
 
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
-    """Check rights, permission and every kind of fault. Raises PlatformError if the API server does not answer."""
+    """Check permissions, consent and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.ask("GET", "/version"))
     served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
-    ways = PROXY_RIGHTS if lab.pods.bridge.tls.context is None else TUNNEL_RIGHTS
-    rights = (*NEEDED_RIGHTS, *WITHDRAWAL_RIGHTS, *ways)
-    missing = [r for r, allowed in zip(rights, await _review(lab, rights), strict=True) if not allowed]
-    all_there = DoctorCheck("rights", True, f"all {len(rights)} that the console uses")
-    found = [DoctorCheck("kubernetes", True, served), *(_describe_rights(missing) or [all_there])]
+    ways = PROXY_PERMISSIONS if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
+    permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
+    missing = [r for r, allowed in zip(permissions, await _review(lab, permissions), strict=True) if not allowed]
+    all_there = DoctorCheck("rights", True, f"all {len(permissions)} that the console uses")
+    found = [DoctorCheck("kubernetes", True, served), *(_describe_permissions(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
         return found
     pods = await lab.list_instances()
@@ -93,10 +95,10 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     ]
 
 
-async def _review(lab: KubeLab, rights: Sequence[Right]) -> list[bool]:
-    async def ask(right: Right) -> bool:
-        resource, _, subresource = right.resource.partition("/")
-        asked = {"verb": right.verb, "group": right.group, "resource": resource, "subresource": subresource}
+async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]:
+    async def ask(permission: Permission) -> bool:
+        resource, _, subresource = permission.resource.partition("/")
+        asked = {"verb": permission.verb, "group": permission.group, "resource": resource, "subresource": subresource}
         body = {
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SelfSubjectAccessReview",
@@ -105,13 +107,13 @@ async def _review(lab: KubeLab, rights: Sequence[Right]) -> list[bool]:
         answer = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
         return read_mapping(answer.get("status")).get("allowed") is True
 
-    return list(await asyncio.gather(*(ask(r) for r in rights)))
+    return list(await asyncio.gather(*(ask(r) for r in permissions)))
 
 
-def _describe_rights(missing: Sequence[Right]) -> list[DoctorCheck]:
+def _describe_permissions(missing: Sequence[Permission]) -> list[DoctorCheck]:
     by_resource: dict[tuple[str, str, str], list[str]] = {}
-    for right in missing:
-        by_resource.setdefault((right.group, right.resource, right.purpose), []).append(right.verb)
+    for permission in missing:
+        by_resource.setdefault((permission.group, permission.resource, permission.purpose), []).append(permission.verb)
     return [
         DoctorCheck(
             "rights",

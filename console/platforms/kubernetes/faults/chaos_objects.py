@@ -37,9 +37,9 @@ _NO_TARGET = f"it found no target; if it filters namespaces, this one needs the 
 INJECTION_LABEL = HELPER_LABEL.replace(".", "/", 1)
 ASKED_ANNOTATION = "chaos-console/asked"
 FORCE_ANNOTATION = "chaos-mesh.chaos-mesh.org/cleanFinalizer"
-# For these kinds Chaos Mesh collects the wishes of all objects in one more object, which has the pod's name.
+# For these kinds Chaos Mesh collects the desired states of all objects in one more object, which has the pod's name.
 POD_RESOURCE_BY_KIND = {"NetworkChaos": "podnetworkchaos", "IOChaos": "podiochaos"}
-_WISH_LISTS = ("tcs", "iptables", "ipsets", "actions")
+_DESIRED_STATE_LISTS = ("tcs", "iptables", "ipsets", "actions")
 _HALF_INJECTED = "Not Injected/Wait"
 # The words of a failed injection, and their usual cause; the daemon's own error is only in its log.
 _CAUSE_BY_WORDS = {
@@ -180,7 +180,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
 
 
 async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) -> bool:
-    """Take the wishes of an injection that the daemon cannot carry out off its pods. Returns whether there was one.
+    """Remove from its pods the desired states of an injection that the daemon cannot reach. Returns if there was one.
 
     Chaos Mesh finishes an injection before it recovers, also of a paused object, and tries for ever. Raises
     PlatformError.
@@ -191,7 +191,7 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
     source = f"{pods.namespace}/{read_mapping(chaos.get('metadata')).get('name')}"
     for pod in sorted({f"{r.get('id')}/".split("/")[1] for r in waiting if "/" in str(r.get("id"))}):
         try:
-            await _remove_wishes(pods, POD_RESOURCE_BY_KIND[kind], pod, source)
+            await _remove_desired_states(pods, POD_RESOURCE_BY_KIND[kind], pod, source)
         except PlatformError as error:
             if error.status == HTTPStatus.FORBIDDEN:
                 by_hand = f"kubectl -n {pods.namespace} edit {POD_RESOURCE_BY_KIND[kind]} {pod}"
@@ -205,16 +205,21 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
     return True
 
 
-async def _remove_wishes(pods: KubePods, resource: str, pod: str, source: str) -> None:
+async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source: str) -> None:
     path = f"{GROUP_PATH}/namespaces/{pods.namespace}/{resource}/{quote(pod, safe='')}"
     for attempts_left in reversed(range(MAX_CONFLICTS)):
         found = read_mapping(await pods.api.ask("GET", path))
-        wishes = {key: list(read_list(read_mapping(found.get("spec")).get(key))) for key in _WISH_LISTS}
-        kept = {key: [w for w in listed if read_mapping(w).get("source") != source] for key, listed in wishes.items()}
-        # With the version, the server refuses if another object has added a wish meanwhile.
+        desired_states = {
+            key: list(read_list(read_mapping(found.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
+        }
+        kept = {
+            key: [w for w in listed if read_mapping(w).get("source") != source]
+            for key, listed in desired_states.items()
+        }
+        # With the version, the server refuses if another object has added a desired state meanwhile.
         version = {"resourceVersion": read_mapping(found.get("metadata")).get("resourceVersion")}
         try:
-            if changes := {key: kept[key] for key in _WISH_LISTS if kept[key] != wishes[key]}:
+            if changes := {key: kept[key] for key in _DESIRED_STATE_LISTS if kept[key] != desired_states[key]}:
                 await pods.api.ask("PATCH", path, {"metadata": version, "spec": changes})
             return
         except PlatformError as error:

@@ -21,8 +21,8 @@ KIND_BY_RESOURCE = {
 }  # fmt: skip
 PAUSE_ANNOTATION = "experiment.chaos-mesh.org/pause"
 FORCE_ANNOTATION = "chaos-mesh.chaos-mesh.org/cleanFinalizer"
-# The object of a pod that collects the wishes of these resources, and the list in which they stand.
-POD_WISHES = {"networkchaos": ("podnetworkchaos", "tcs"), "iochaos": ("podiochaos", "actions")}
+# The object of a pod that collects the desired states of these resources, and the list in which they stand.
+POD_STATE_RESOURCES = {"networkchaos": ("podnetworkchaos", "tcs"), "iochaos": ("podiochaos", "actions")}
 RECORDS_FINALIZER = "chaos-mesh/records"
 REACTION_S = 0.3  # of the controller
 FIRST_WRITE_S = 0.9
@@ -44,7 +44,7 @@ class ChaosController:
         self._queue: list[Callable[[], object]] = []
         self.failure = ""  # why nothing can be recovered; for tests of recoveries that fail
         self.apply_failure = ""  # why the daemon cannot apply a fault of network or disk, as on a kernel without netem
-        self.is_daemon_down = False  # it fails also when nothing is wished for
+        self.is_daemon_down = False  # it fails also when nothing is desired
         self._half_injected: set[tuple[str, str]] = set()
         self.is_down = False  # its webhook does not answer for new objects
 
@@ -112,12 +112,12 @@ class ChaosController:
         if value is None or "deletionTimestamp" in value["metadata"]:
             return
         targets = self._select_pods(value["spec"])
-        if self.apply_failure and resource in POD_WISHES:
-            pod_resource, key = POD_WISHES[resource]
+        if self.apply_failure and resource in POD_STATE_RESOURCES:
+            pod_resource, key = POD_STATE_RESOURCES[resource]
             for pod in (t.service for t in targets):
                 known = self._state.objects.get(pod_resource, {}).get(pod) or {"metadata": {"name": pod}, "spec": {}}
-                wishes = [*known["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
-                self._state.put(pod_resource, {**known, "spec": {**known["spec"], key: wishes}})
+                desired_states = [*known["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
+                self._state.put(pod_resource, {**known, "spec": {**known["spec"], key: desired_states}})
             self._half_injected.add((resource, name))
             self._set_status(resource, name, "Run", "Not Injected/Wait", "Apply", self.apply_failure)
             return
@@ -133,7 +133,7 @@ class ChaosController:
         """Take the fault back. Returns whether that worked."""
         if name not in self._state.objects.get(resource, {}):
             return True
-        if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_wished_for(resource, name)):
+        if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_desired(resource, name)):
             self._set_status(resource, name, "Stop", "Not Injected/Wait", "Apply", self.apply_failure)
             return False  # an injection is finished before it is recovered
         if self.failure:
@@ -144,10 +144,10 @@ class ChaosController:
         self._set_status(resource, name, "Stop", "Not Injected", "Recover")
         return True
 
-    def _is_wished_for(self, resource: str, name: str) -> bool:
-        pod_resource, key = POD_WISHES[resource]
-        wishes = (w for pod in self._state.objects[pod_resource].values() for w in pod["spec"].get(key, ()))
-        return any(w["source"] == f"{NAMESPACE}/{name}" for w in wishes)
+    def _is_desired(self, resource: str, name: str) -> bool:
+        pod_resource, key = POD_STATE_RESOURCES[resource]
+        desired_states = (w for pod in self._state.objects[pod_resource].values() for w in pod["spec"].get(key, ()))
+        return any(w["source"] == f"{NAMESPACE}/{name}" for w in desired_states)
 
     def _select_pods(self, spec: dict[str, Any]) -> list[SimContainer]:
         """Return the pods that a selector names, or that have its labels. A mode takes the first ones."""

@@ -9,13 +9,13 @@ from .chaos_controller import KIND_BY_RESOURCE
 
 CHAOS_GROUP = "chaos-mesh.org"
 CHAOS_VERSION = "chaos-mesh.org/v1alpha1"
-RIGHTS_GROUP = "rbac.authorization.k8s.io"
-RIGHTS_VERSION = "rbac.authorization.k8s.io/v1"
-RIGHTS_KINDS = {"roles": "Role", "rolebindings": "RoleBinding"}
+PERMISSIONS_GROUP = "rbac.authorization.k8s.io"
+PERMISSIONS_VERSION = "rbac.authorization.k8s.io/v1"
+PERMISSIONS_KINDS = {"roles": "Role", "rolebindings": "RoleBinding"}
 _POD_VERBS = ("get", "list", "watch", "delete")
 _CHAOS_VERBS = ("get", "list", "watch", "create", "delete", "patch")
 _NAMESPACE_VERBS = ("get", "list", "patch")
-_RIGHTS_VERBS = ("get", "list", "create", "patch")
+_PERMISSIONS_VERBS = ("get", "list", "create", "patch")
 
 
 def describe_api(path: str) -> dict[str, Any]:
@@ -23,7 +23,7 @@ def describe_api(path: str) -> dict[str, Any]:
     if path == "/api":
         return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
     if path == "/apis":
-        groups = [_describe_group(CHAOS_GROUP, CHAOS_VERSION), _describe_group(RIGHTS_GROUP, RIGHTS_VERSION)]
+        groups = [_describe_group(CHAOS_GROUP, CHAOS_VERSION), _describe_group(PERMISSIONS_GROUP, PERMISSIONS_VERSION)]
         return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
     if path == "/api/v1":
         resources = [
@@ -33,10 +33,10 @@ def describe_api(path: str) -> dict[str, Any]:
             {**_describe_resource("namespaces", "Namespace", _NAMESPACE_VERBS, ("ns",)), "namespaced": False},
         ]
         return {"kind": "APIResourceList", "groupVersion": "v1", "resources": resources}
-    is_rights = path.endswith(RIGHTS_VERSION)
-    kinds, verbs = (RIGHTS_KINDS, _RIGHTS_VERBS) if is_rights else (KIND_BY_RESOURCE, _CHAOS_VERBS)
+    is_permissions = path.endswith(PERMISSIONS_VERSION)
+    kinds, verbs = (PERMISSIONS_KINDS, _PERMISSIONS_VERBS) if is_permissions else (KIND_BY_RESOURCE, _CHAOS_VERBS)
     resources = [_describe_resource(name, kind, verbs) for name, kind in kinds.items()]
-    version = RIGHTS_VERSION if is_rights else CHAOS_VERSION
+    version = PERMISSIONS_VERSION if is_permissions else CHAOS_VERSION
     return {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
 
 
@@ -46,7 +46,7 @@ def describe_schema(path: str) -> dict[str, Any]:
     It says only that the server itself checks the fields of an object, so that `kubectl apply` asks for no schema.
     """
     versions = {
-        "apis/" + RIGHTS_VERSION: (RIGHTS_VERSION, RIGHTS_KINDS),
+        "apis/" + PERMISSIONS_VERSION: (PERMISSIONS_VERSION, PERMISSIONS_KINDS),
         "apis/" + CHAOS_VERSION: (CHAOS_VERSION, KIND_BY_RESOURCE),
     }
     wanted = path.removeprefix("/openapi/v3").strip("/")

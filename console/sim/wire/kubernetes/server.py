@@ -22,7 +22,14 @@ from console.sim.wire.http import BodyTooLongError, WireRequest, read_request
 
 from . import discovery
 from .chaos_controller import KIND_BY_RESOURCE, RECORDS_FINALIZER, ChaosController, ChaosRefusalError
-from .discovery import CHAOS_GROUP, CHAOS_VERSION, PROTOBUF_PREFIX, RIGHTS_KINDS, RIGHTS_VERSION, decode_review
+from .discovery import (
+    CHAOS_GROUP,
+    CHAOS_VERSION,
+    PERMISSIONS_KINDS,
+    PERMISSIONS_VERSION,
+    PROTOBUF_PREFIX,
+    decode_review,
+)
 from .lists import TABLE_TYPE, KubeLists, KubeRefusalError, answer_value, build_status
 from .pod_objects import NAMESPACE, build_nodes, build_table
 from .state import KubeState
@@ -78,8 +85,8 @@ async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> w
 
 _NAMED_PATTERN = rf"/api/v1/namespaces/{NAMESPACE}/pods"
 _CHAOS_PATTERN = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(\w+)"
-_POD_WISHES = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
-_RIGHTS_PATTERN = rf"/apis/{RIGHTS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(RIGHTS_KINDS)})"
+_POD_STATE_RESOURCES = rf"/apis/{CHAOS_VERSION}/namespaces/{NAMESPACE}/(podnetworkchaos|podiochaos)/([\w-]+)"
+_PERMISSIONS_PATTERN = rf"/apis/{PERMISSIONS_VERSION}/namespaces/{NAMESPACE}/({'|'.join(PERMISSIONS_KINDS)})"
 Handler = Callable[[web.BaseRequest, WireRequest, tuple[str, ...]], Awaitable[web.StreamResponse]]
 
 
@@ -98,15 +105,15 @@ class KubeServer:
         self.namespace_labels = {"chaos-console/allow": "true"}
         routes: tuple[tuple[str, str, Handler], ...] = (
             ("GET", r"/version", self._answer_version),
-            ("GET", rf"/api|/apis|/api/v1|/apis/{CHAOS_VERSION}|/apis/{RIGHTS_VERSION}", self._answer_discovery),
+            ("GET", rf"/api|/apis|/api/v1|/apis/{CHAOS_VERSION}|/apis/{PERMISSIONS_VERSION}", self._answer_discovery),
             ("GET", r"/openapi/v3(/.*)?", self._answer_schema),
             ("GET", r"/api/v1/nodes", self._list_nodes),
             ("GET", r"/api/v1/namespaces", self._list_namespaces),
             ("GET", r"/api/v1/namespaces/([\w-]+)", self._answer_namespace),
             ("PATCH", r"/api/v1/namespaces/([\w-]+)", self._patch_namespace),
-            ("POST", _RIGHTS_PATTERN, self._create_right),
-            ("GET", _RIGHTS_PATTERN + r"/([\w-]+)", self._read_object),
-            ("PATCH", _RIGHTS_PATTERN + r"/([\w-]+)", self._patch_right),
+            ("POST", _PERMISSIONS_PATTERN, self._create_right),
+            ("GET", _PERMISSIONS_PATTERN + r"/([\w-]+)", self._read_object),
+            ("PATCH", _PERMISSIONS_PATTERN + r"/([\w-]+)", self._patch_right),
             ("POST", r"/apis/authorization\.k8s\.io/v1/selfsubjectaccessreviews", self._answer_review),
             ("GET", r"/api/v1/namespaces/\w+/events", self._answer_events),
             ("GET", _NAMED_PATTERN, self._list_pods),
@@ -116,8 +123,8 @@ class KubeServer:
             ("GET", _NAMED_PATTERN + r"/([\w-]+)/log", self._read_log),
             ("*", _NAMED_PATTERN + r"/([\w-]+):(\d+)/proxy(/.*)?", self._pass_on),
             ("GET", _NAMED_PATTERN + r"/([\w-]+)/portforward", self._forward_port),
-            ("GET", _POD_WISHES, self._read_object),
-            ("PATCH", _POD_WISHES, self._patch_wishes),
+            ("GET", _POD_STATE_RESOURCES, self._read_object),
+            ("PATCH", _POD_STATE_RESOURCES, self._patch_desired_states),
             ("GET", _CHAOS_PATTERN, self._list_chaos),
             ("POST", _CHAOS_PATTERN, self._create_chaos),
             ("GET", _CHAOS_PATTERN + r"/([\w-]+)", self._read_chaos),
@@ -342,7 +349,9 @@ class KubeServer:
         self.chaos.handle_changed(*parts)
         return answer_value(stored)
 
-    async def _patch_wishes(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _patch_desired_states(
+        self, _request: object, asked: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         value = self._find(*parts)
         change = _read_body(asked)
         version = value["metadata"]["resourceVersion"]
