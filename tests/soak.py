@@ -94,7 +94,7 @@ async def _run_session(session: Session, hours: float, figures: ResourceTable, s
     chance, faults, every = random.Random(seed), 0, hours * 3600 / SAMPLE_COUNT
     next_fault, next_sample, ends = FAULT_EVERY_S / 2, every, 0.0
     first: collections.Counter[str] = collections.Counter()
-    clock = session.components.clock
+    clock = session.resources.clock
     while len(figures.rows) < SAMPLE_COUNT:
         await clock.sleep(PICTURE_S)
         session.view()
@@ -124,9 +124,9 @@ def _count_objects() -> collections.Counter[str]:
 
 async def _run_staged(home: Path, hours: float, figures: ResourceTable, cluster: ClusterSpec, why: bool) -> None:
     async with open_virtual_session(cluster.seed, cluster=cluster) as session:
-        session.components.recording = Recording(home / "records", "soak", {}, megabytes=8)
+        session.resources.recording = Recording(home / "records", "soak", {}, megabytes=8)
         await _run_session(session, hours, figures, cluster.seed, why)
-        session.components.recording.close()
+        session.resources.recording.close()
 
 
 @asynccontextmanager

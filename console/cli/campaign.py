@@ -74,10 +74,10 @@ async def _run_campaign(
 
     session = await start_session(options)
     try:
-        actor = session.components.actor
-        if actor is None or session.components.read_only:
-            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
-        db = session.components.database
+        actor = session.resources.actor
+        if actor is None or session.resources.read_only:
+            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
+        db = session.resources.database
         if planned is not None:
             campaign_id = await store_campaign(db, session, planned, options)
         stored_campaign = await campaigns.find_campaign(db, campaign_id)
@@ -97,7 +97,7 @@ async def _run_campaign(
         return record
     except asyncio.CancelledError:
         click.echo(f"interrupted: `chaos-console experiment campaign resume {campaign_id}` continues it", err=True)
-        if campaign_id and (record := await load_campaign_record(session.components.database, campaign_id)):
+        if campaign_id and (record := await load_campaign_record(session.resources.database, campaign_id)):
             results.add_campaign(record)
         raise
     except CampaignError as error:

@@ -265,10 +265,10 @@ async def _execute_runs(
             click.echo(f"{marks[-1].t - marks[0].t if marks else 0.0:8.1f}  {what:<14} {clean_line(detail, 500)}")
 
     try:
-        if session.components.read_only:
-            await audit_refusal(session, chosen_experiment, Refusal("READ_ONLY", session.components.read_only))
-            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
-        db = session.components.database
+        if session.resources.read_only:
+            await audit_refusal(session, chosen_experiment, Refusal("READ_ONLY", session.resources.read_only))
+            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
+        db = session.resources.database
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
                 await audit_refusal(session, chosen_experiment, refusal)

@@ -80,7 +80,7 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
             raise CommandError(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
         if not seconds:
             return None
-        await session.wait_until(lambda: not check.is_running, session.components.clock.to_real_seconds(seconds))
+        await session.wait_until(lambda: not check.is_running, session.resources.clock.to_real_seconds(seconds))
         state = await check.stop()
         if state is None:
             return None

@@ -302,8 +302,8 @@ async def _inject_and_leave(
     options: Options, request: InjectionRequest, dry_run: bool
 ) -> tuple[Injection, ...] | Refusal | Preview:
     async with run_session(options, "injected and left to the watchdog") as session:
-        if not dry_run and session.components.actor is not None:
-            session.components.actor.prepare_injection(request.kind)
+        if not dry_run and session.resources.actor is not None:
+            session.resources.actor.prepare_injection(request.kind)
         await _require_observed(session)
         if dry_run:
             await _wait_for_rates(session, request.kind)
@@ -353,7 +353,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
             if not as_json and event not in printed:
                 printed.add(event)
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
-        return not session.components.actor or not {i.id for i in session.components.actor.live} & set(ids)
+        return not session.resources.actor or not {i.id for i in session.resources.actor.live} & set(ids)
 
     def is_revert_told() -> bool:
         is_over()
@@ -381,7 +381,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
     """Revert the watched injections and close the session. Beside an open console the session does not own them."""
     called_here = [i.id for i in session.view().active if i.called is not None]
-    left = [] if session.components.owns_injections else called_here
+    left = [] if session.resources.owns_injections else called_here
     try:
         reverts = await session.operations.revert_injections(left, reason) if left else ()
     finally:

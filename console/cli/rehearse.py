@@ -95,10 +95,10 @@ async def _rehearse_experiment(
             click.echo(f"{session.now():8.1f}  {what:<14} {clean_line(detail, 300)}")
 
     try:
-        actor = session.components.actor
-        if actor is None or session.components.read_only:
-            raise CommandError(f"READ_ONLY: {session.components.read_only}", ExitCode.REFUSED)
-        db = session.components.database
+        actor = session.resources.actor
+        if actor is None or session.resources.read_only:
+            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
+        db = session.resources.database
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         rehearsal = Rehearsal(session, experiment, db, print_step)

@@ -63,7 +63,7 @@ def spof(as_json: bool, **given: Any) -> int:
 async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
     session = await start_session(options)
     try:
-        actor = session.components.actor
+        actor = session.resources.actor
         if actor is None:
             raise CommandError("--pd alone is not enough: this needs a Docker engine", ExitCode.USAGE)
         complete = await wait_until_observed(session)

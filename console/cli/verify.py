@@ -115,7 +115,7 @@ async def _check_cluster(
 async def _check_session(
     db: Database, session: Session, run: StoredRun | None, begun: BegunRun | None
 ) -> list[CheckResult]:
-    actor = session.components.actor
+    actor = session.resources.actor
     assert actor is not None, "a session on an engine has an actor, if only to look"
     if begun is not None and begun.place.lab != actor.lab.id:
         return [CheckResult("cluster", None, f"this is not the run's engine ({clean_line(begun.place.lab, 80)})")]

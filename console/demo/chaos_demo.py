@@ -130,9 +130,9 @@ async def play_and_store(
     try:
         code = await play.run()
     finally:
-        if session.components.db is not None:
+        if session.resources.db is not None:
             try:
-                run = await store_demo_run(session.components.db, session, home, told, play.summarize_end(code))
+                run = await store_demo_run(session.resources.db, session, home, told, play.summarize_end(code))
             except (StorageError, OSError) as error:
                 report_unsaved(error)
     return code, run

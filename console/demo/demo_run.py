@@ -111,7 +111,7 @@ def _evaluate_criteria(
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
-    components = session.components
+    resources = session.resources
     timer = session.timing.fault_timer
     diagnosis = session.diagnoser.find_run(timer.incident) if timer is not None else None
     reverts = ended.reverts
@@ -128,7 +128,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     verdicts = _evaluate_criteria(ended, samples, detection_s, recovery_s) if timer is not None else ()
     unmet = [f"{v.criterion} did not hold" for v in verdicts if not v.passed]
     failures = [*ended.deviations, *unmet] or ([f"it ended with code {ended.code}"] if ended.code else [])
-    record = components.recording.path if components.recording else None
+    record = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
     failing = {component for incident in recent for component in incident.components}
@@ -141,7 +141,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             type="demo",
             target=timer.title if timer is not None else "",
             hypothesis=DEMO_HYPOTHESIS,
-            environment=components.mode.value.lower(),
+            environment=resources.mode.value.lower(),
             max_targets=demo.max_targets,
             duration_s=ended.fault_s,
             rollback_plan=(),
@@ -153,8 +153,8 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         status=Status.FAILED if failures else Status.CONFIRMED,
         rollback=find_worst_outcome(reverts),
         why="; ".join(failures) or "the demo was played to its end",
-        project=components.project,
-        mode=components.mode.value,
+        project=resources.project,
+        mode=resources.mode.value,
         began_wall=demo.began_wall,
         ended_wall=demo.began_wall + length_s,  # the cluster's time, which runs faster in a simulation
         samples=samples,

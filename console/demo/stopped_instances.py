@@ -20,7 +20,7 @@ async def list_stopped_instances(session: Session) -> list[InstanceFacts]:
 
 
 async def _list_startable_instances(session: Session) -> list[InstanceFacts]:
-    actor = session.components.actor
+    actor = session.resources.actor
     if actor is None or actor.policy.read_only:
         return []
     try:
@@ -40,7 +40,7 @@ async def start_stopped_lab(session: Session) -> None:
 
 async def start_instances(session: Session, stopped: list[InstanceFacts]) -> None:
     """Start these containers, PD first. A failure becomes a note of the session."""
-    actor = session.components.actor
+    actor = session.resources.actor
     if actor is None or not stopped:
         return
     session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")

@@ -141,7 +141,7 @@ class Tutorial:
         if not self._moved and not self._over.is_set():
             self.done_titles.append(step.title)
             self._show_text(step, f"Done. {step.explanation}")
-            await self._session.components.clock.sleep(PRAISE_PERIOD_S)
+            await self._session.resources.clock.sleep(PRAISE_PERIOD_S)
         self._number = max(0, self._number + (self._moved or 1))
 
     def _show_text(self, step: TutorialStep, text: str, *, asks: bool = False) -> None:

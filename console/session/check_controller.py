@@ -33,7 +33,7 @@ from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
 from console.storage import StorageError
 
-from .components import SessionResources
+from .resources import SessionResources
 
 CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
 ALREADY_RUNNING = "a consistency check is running already"
@@ -45,8 +45,8 @@ class CheckController:
     The state of the check is `Cluster.consistency`.
     """
 
-    def __init__(self, components: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
-        self._components = components
+    def __init__(self, resources: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+        self._resources = resources
         self._feed = feed
         self._tell = tell
         self._process: RunningClient[CheckState] | None = None
@@ -57,7 +57,7 @@ class CheckController:
     @property
     def state(self) -> CheckState | None:
         """The check that runs, or the last one."""
-        return self._components.pipeline.cluster.consistency
+        return self._resources.pipeline.cluster.consistency
 
     @property
     def is_running(self) -> bool:
@@ -66,10 +66,10 @@ class CheckController:
 
     async def preview(self, request: CheckRequest) -> CheckPreview:
         """Return what a check would do, and why it cannot start."""
-        actor = self._components.actor
-        is_raw = request.is_raw or self._components.settings.safety.raw
-        if actor is None or self._components.read_only:
-            return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
+        actor = self._resources.actor
+        is_raw = request.is_raw or self._resources.settings.safety.raw
+        if actor is None or self._resources.read_only:
+            return CheckPreview(refusal=f"this console is read-only: {self._resources.read_only}")
         if actor.disarmed or self.is_running:
             return CheckPreview(
                 refusal=f"the console is disarmed: {actor.disarmed}" if actor.disarmed else ALREADY_RUNNING
@@ -85,22 +85,22 @@ class CheckController:
             preview = await self.preview(request)
             refusal = preview.refusal or await self._start_process(request, preview)
         if refusal:
-            if self._components.actor is not None:
-                await self._components.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
+            if self._resources.actor is not None:
+                await self._resources.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
             return refusal
         await self._has_begun.wait()
         state = self.state
         return "" if state is None or state.is_running else state.trouble or "the check was stopped"
 
     async def _start_process(self, request: CheckRequest, preview: CheckPreview) -> str:
-        components = self._components
-        actor = self._components.actor
+        resources = self._resources
+        actor = self._resources.actor
         assert actor is not None
-        clock = components.clock
+        clock = resources.clock
         run = create_run_name(actor.lab, clock.wall())
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            config = build_config(actor.lab, actor.db.path, components.settings, run, parts)
+            config = build_config(actor.lab, actor.db.path, resources.settings, run, parts)
             config = replace(
                 config,
                 zero=clock.zero,
@@ -113,8 +113,8 @@ class CheckController:
             )
             database = {"database": format_database(run)} if preview.through_sql else {}
             await actor.record_action("check", id=run, ranges=parts, **database, **msgspec.structs.asdict(request))
-            await asyncio.to_thread(remove_old_histories, actor.db.path, components.settings.record)
-            self._process = await asyncio.to_thread(components.start_recorder, config)
+            await asyncio.to_thread(remove_old_histories, actor.db.path, resources.settings.record)
+            self._process = await asyncio.to_thread(resources.start_recorder, config)
         except (PlatformError, OSError) as error:
             return f"the recorder did not start: {error}"
         self._has_begun.clear()
@@ -134,10 +134,10 @@ class CheckController:
 
     async def remove_abandoned_keys(self) -> None:
         """Remove the keys of checks and loads whose process has died."""
-        await remove_dead_keys(self._components, self._tell)
+        await remove_dead_keys(self._resources, self._tell)
 
     def _pass_on(self, state: CheckState) -> None:
-        now = self._components.clock.now()
+        now = self._resources.clock.now()
         before = self.state
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
@@ -168,7 +168,7 @@ class CheckController:
         """End the check with the session."""
         if self._process is None or self._following is None or not self.is_running:
             return
-        await end_with_session(self._process, self._following, is_embedded=self._components.embedded)
+        await end_with_session(self._process, self._following, is_embedded=self._resources.embedded)
 
 
 async def end_with_session(process: RunningClient[object], following: asyncio.Task[None], *, is_embedded: bool) -> None:
@@ -180,17 +180,17 @@ async def end_with_session(process: RunningClient[object], following: asyncio.Ta
         await asyncio.to_thread(process.kill)
 
 
-async def remove_dead_keys(components: SessionResources, tell: Callable[[SessionEvent], None]) -> None:
+async def remove_dead_keys(resources: SessionResources, tell: Callable[[SessionEvent], None]) -> None:
     """Remove the keys of checks and loads whose process has died, and say so."""
-    actor = components.actor
-    if actor is None or components.read_only:
+    actor = resources.actor
+    if actor is None or resources.read_only:
         return
     try:
-        messages = await remove_abandoned_keys(actor.lab, actor.db, components.settings)
+        messages = await remove_abandoned_keys(actor.lab, actor.db, resources.settings)
     except (StorageError, OSError) as error:
         messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
     for message, failed in messages:
-        tell(Noted(components.clock.now(), "revert", message, "bad" if failed else "warn"))
+        tell(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 
 
 def _build_broken_state(state: CheckState) -> CheckState:

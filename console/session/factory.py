@@ -30,12 +30,12 @@ from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
 
-from .components import SessionResources
 from .flight_recorder import Recording, remove_old_records
 from .keeper import LabSupervisor
 from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor
 from .live import Session
 from .options import Options
+from .resources import SessionResources
 from .wiring import build_session
 
 RECORD_FOLDER = "records"
@@ -93,7 +93,7 @@ async def open_on_lab(
             needed = await list_needed_records(db)
             await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed)
         recording, unrecorded = _start_recording(options, mode, lab.project, clock)
-    components = SessionResources(
+    resources = SessionResources(
         mode=mode,
         project=lab.project,
         clock=clock,
@@ -110,7 +110,7 @@ async def open_on_lab(
         is_short=options.is_short,
         closers=(*closers, db.close),
     )
-    session = build_session(components)
+    session = build_session(resources)
     if notice := lab.describe_start():
         session.tell(Noted(0.0, "cluster", notice, "warn"))
     return session
@@ -151,7 +151,7 @@ async def _open_pd_only(options: Options) -> Session:
     finally:
         await client.close()
     recording, unrecorded = _start_recording(options, Mode.LIVE, "pd", clock)
-    components = SessionResources(
+    resources = SessionResources(
         mode=Mode.LIVE,
         project=", ".join(join_address(*split_address(u)) for u in urls),
         clock=clock,
@@ -163,7 +163,7 @@ async def _open_pd_only(options: Options) -> Session:
         no_record_reason=unrecorded,
         is_short=options.is_short,
     )
-    return build_session(components)
+    return build_session(resources)
 
 
 # -- simulated ---------------------------------------------------------------------------------------------------------

@@ -30,7 +30,6 @@ from console.observe.supervised_source import Tasks, clean_observation
 
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
-from .components import SessionResources
 from .contests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
@@ -41,6 +40,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
+from .resources import SessionResources
 from .sinks import IncidentChanges, Sinks
 from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
@@ -62,7 +62,7 @@ class Session:
     All methods run on one event loop. `wiring.py` makes and connects the parts.
     """
 
-    components: SessionResources
+    resources: SessionResources
     changes: ChangeCounter
     tasks: Tasks
     timeline: Timeline
@@ -100,28 +100,28 @@ class Session:
     async def start(self) -> None:
         """Revert what a crashed console left, then begin to observe."""
         self.operations.list_faults()
-        if self.components.keeper is not None:
-            await self.components.keeper.revert_leftovers(self)
-            self.tasks.start("keeper", self.components.keeper.run(self))
+        if self.resources.keeper is not None:
+            await self.resources.keeper.revert_leftovers(self)
+            self.tasks.start("keeper", self.resources.keeper.run(self))
         self.sources.start()
-        if not self.components.is_short:
+        if not self.resources.is_short:
             self.tasks.start("reads", self.reading.run())
-        if self.components.actor is not None and not self.components.embedded:
+        if self.resources.actor is not None and not self.resources.embedded:
             self.tasks.start("load of others", self.own_load.hear_others())
-        if self.components.owns_injections and self.components.actor is not None:
+        if self.resources.owns_injections and self.resources.actor is not None:
             self.tasks.start(
-                "begun", self.components.actor.record_action("session", **self.components.build_audit_data())
+                "begun", self.resources.actor.record_action("session", **self.resources.build_audit_data())
             )
             self.tasks.start("abandoned keys", self.consistency.remove_abandoned_keys())
             self.tasks.start("stuck client", self.stuck_client.run())
             self.tasks.start("preflight", self.operations.check_availability())  # it may start a helper container
-        if self.components.db is not None and self.components.keeps_history:
+        if self.resources.db is not None and self.resources.keeps_history:
             self.tasks.start("tickets", self.ticket_keeper.run())
             self.tasks.start("repositories", self.repositories.run())
             self.tasks.start("unsent alerts", self.unsent_alerts.run())
-            self.tasks.start("diary", WatchDiary(self.components, self.lookups.tickets.lab).run())
-        if self.components.keeper is not None and not self.components.embedded:
-            self.tasks.start("sweep", self.components.keeper.keep_sweeping(self))
+            self.tasks.start("diary", WatchDiary(self.resources, self.lookups.tickets.lab).run())
+        if self.resources.keeper is not None and not self.resources.embedded:
+            self.tasks.start("sweep", self.resources.keeper.keep_sweeping(self))
 
     def tell(self, event: SessionEvent) -> None:
         """Pass an event to every sink."""
@@ -142,22 +142,22 @@ class Session:
         return await asyncio.shield(self._closing)
 
     async def _close(self, reason: str) -> tuple[Revert, ...]:
-        components = self.components
+        resources = self.resources
         results: tuple[Revert, ...] = ()
-        if components.owns_injections and not self.operations.detached:
+        if resources.owns_injections and not self.operations.detached:
             results = await self.operations.revert_all(reason, disarm=False)
         await asyncio.gather(self.consistency.close(), self.own_load.close())
         await self.policy.close()
         await self.tasks.close(CLEANUP_TIMEOUT_S)
         await self.sources.close()
         await self.ticket_keeper.close()
-        if components.actor is not None:
-            await components.actor.lab.close()
-        if components.keeper is not None:
-            await components.keeper.release_lease()
-        if components.recording is not None:
-            components.recording.close()
-        for closer in components.closers:
+        if resources.actor is not None:
+            await resources.actor.lab.close()
+        if resources.keeper is not None:
+            await resources.keeper.release_lease()
+        if resources.recording is not None:
+            resources.recording.close()
+        for closer in resources.closers:
             with contextlib.suppress(OSError, PlatformError, TimeoutError):
                 await closer()
         return results
@@ -174,9 +174,9 @@ class Session:
         # incidents.
         self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
         obs = clean_observation(obs, self._fed_t)
-        if self.components.recording is not None:
-            self.components.recording.write(obs, cleaned=True)
-        pipeline = self.components.pipeline
+        if self.resources.recording is not None:
+            self.resources.recording.write(obs, cleaned=True)
+        pipeline = self.resources.pipeline
         earlier_events = self.timeline.events
         earlier_incidents = pipeline.detection.incidents
         changed = pipeline.feed(obs)
@@ -199,9 +199,9 @@ class Session:
 
     async def _date_incident(self, incident: Incident) -> None:
         """Date an incident from before the session by what an earlier process has stored."""
-        began_wall = await find_earlier_start(self.components, self.lookups.tickets.lab, incident)
+        began_wall = await find_earlier_start(self.resources, self.lookups.tickets.lab, incident)
         if began_wall is not None:
-            self.components.pipeline.set_known_start(incident.id, self._to_session_time(began_wall))
+            self.resources.pipeline.set_known_start(incident.id, self._to_session_time(began_wall))
             self.changes.note_change()
 
     def _follow_incidents(self) -> None:
@@ -210,18 +210,18 @@ class Session:
             self.operations.marks.append((diagnosed.incident.opened, "detected"))
         self.deciding_tests.start_due_test(self.now())
         self._update_timer()
-        if not self.components.is_short:
+        if not self.resources.is_short:
             running = (timer for timer in self.timing.timers if timer.running)
             is_eventful = any(timer.injection or self.now() - timer.zero < YOUNG_INCIDENT_S for timer in running)
-            self.sources.follow_regions(self.components.pipeline.cluster, is_eventful=is_eventful)
+            self.sources.follow_regions(self.resources.pipeline.cluster, is_eventful=is_eventful)
 
     def _update_timer(self) -> None:
         injections = self._list_shown_injections()
         self.timeline.add_begun_injections(injections)
-        self.timing.update(injections, self.diagnosed, self.diagnoser.run, self.components.pipeline.cluster)
+        self.timing.update(injections, self.diagnosed, self.diagnoser.run, self.resources.pipeline.cluster)
 
     def _list_shown_injections(self) -> tuple[Injection, ...]:
-        actor = self.components.actor
+        actor = self.resources.actor
         return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float) -> bool:
@@ -242,7 +242,7 @@ class Session:
 
     def now(self) -> float:
         """Return the session clock in seconds."""
-        return self.components.clock.now()
+        return self.resources.clock.now()
 
     def relax_polling(self, relaxed: bool) -> None:
         """Poll less often while the operator is idle and the cluster healthy."""
@@ -266,17 +266,17 @@ class Session:
     @property
     def cluster(self) -> Cluster:
         """The present state of the cluster."""
-        return self.components.pipeline.cluster
+        return self.resources.pipeline.cluster
 
     @property
     def has_instances(self) -> bool:
         """Whether a platform lists the instances; else only PD is known."""
-        return self.components.plan.instances is not None
+        return self.resources.plan.instances is not None
 
     @property
     def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
         """The incidents, each with the rules' diagnosis."""
-        return self.components.pipeline.diagnosed
+        return self.resources.pipeline.diagnosed
 
     def view(self) -> View:
         """Return the present state."""
@@ -287,26 +287,26 @@ class Session:
         return self._view
 
     def _build_view(self) -> View:
-        components = self.components
-        cluster = self.components.pipeline.cluster
-        actor = components.actor
+        resources = self.resources
+        cluster = self.resources.pipeline.cluster
+        actor = resources.actor
         incidents = tuple(j.incident for j in self.diagnosed)
         injections = self._list_shown_injections()
         return View(
             seq=self.changes.version,
             now=self.now(),
-            wall=self.components.clock.wall(),
-            mode=components.mode,
+            wall=self.resources.clock.wall(),
+            mode=resources.mode,
             why_simulated=self.why_simulated,
-            project=components.project,
+            project=resources.project,
             cluster=cluster,
             level=evaluate_level(cluster, incidents),
-            blind=self.components.pipeline.detection.blind,
+            blind=self.resources.pipeline.detection.blind,
             read_only=actor is None or bool(actor.policy.read_only),
-            read_only_reason=components.no_actor_reason if actor is None else actor.policy.read_only,
+            read_only_reason=resources.no_actor_reason if actor is None else actor.policy.read_only,
             disarmed=self._describe_disarming(),
             is_presented=self._is_presented,
-            journal=components.keeper.journal_error if components.keeper else "",
+            journal=resources.keeper.journal_error if resources.keeper else "",
             unsent_alert=self.unsent_alerts.message,
             injections=injections,
             limit=actor.policy.limit if actor else 0,
@@ -324,13 +324,13 @@ class Session:
             marks=tuple(sorted([*self.operations.marks, *self.timing.list_fault_marks()])[-MAX_MARKS:]),
             load_on=is_load_running(cluster),
             starting="" if self._has_begun(cluster) else "the first answers",
-            record_path=str(components.recording.path) if components.recording else "",
-            experiment=components.experiments.run if components.experiments else None,
+            record_path=str(resources.recording.path) if resources.recording else "",
+            experiment=resources.experiments.run if resources.experiments else None,
         )
 
     def _describe_disarming(self) -> str:
         """Return why the console is disarmed, and who did it unless that was this console."""
-        actor = self.components.actor
+        actor = self.resources.actor
         reason = "" if actor is None else actor.disarmed.removesuffix(f" (by {actor.policy.who})")
         return hide_private(reason) if self._is_presented else reason
 
@@ -353,16 +353,16 @@ class Session:
         """
         await self.sources.wait_for_crash_log()
         ordered = [*ordered]
-        actor = self.components.actor
+        actor = self.resources.actor
         for injection in actor.injections if actor is not None else ():
             if injection.called is None:
                 began = self._to_session_time(injection.began_wall)
                 ordered += list_ordered_ends(injection, began, self._to_session_time(injection.expires_wall))
         incidents = [diagnosed.incident for diagnosed in self.diagnosed]
-        return list_crashes(self.components.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
+        return list_crashes(self.resources.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
 
     def _to_session_time(self, wall: float) -> float:
-        clock = self.components.clock
+        clock = self.resources.clock
         return self.now() - (clock.wall() - wall) * clock.speed
 
     async def run_deciding_test(self) -> str:
@@ -393,7 +393,7 @@ class Session:
         asking_session = visible_session or cast("SessionApi", self)
         advisor: AdvisorApi = load_extra("build_advisor")(
             asking_session,
-            self.components,
+            self.resources,
             self.tools.run_tool,
             lab=lab,
             secret=secret,
@@ -406,9 +406,9 @@ class Session:
     def note(self, text: str) -> None:
         """Add the operator's note to the timeline and to the audit log."""
         self.report_act(text)
-        if self.components.actor is not None:
+        if self.resources.actor is not None:
             self.tasks.start(
-                f"note {self.changes.version}", self.components.actor.record_action("note", text=clean_line(text))
+                f"note {self.changes.version}", self.resources.actor.record_action("note", text=clean_line(text))
             )
 
     def report_act(self, text: str) -> None:
@@ -430,7 +430,7 @@ class Session:
     @property
     def live(self) -> Operations | None:
         """The capability to act on the cluster; None if only PD is known."""
-        return self.operations if self.components.actor is not None else None
+        return self.operations if self.resources.actor is not None else None
 
     @property
     def transport(self) -> None:

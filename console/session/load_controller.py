@@ -23,7 +23,7 @@ from console.own_load.config import LoadConfig, count_threads, preview_load
 from console.storage.load_files import LoadFiles
 
 from .check_controller import end_with_session, remove_dead_keys
-from .components import SessionResources
+from .resources import SessionResources
 
 LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
 HEAR_PERIOD_S = 0.1  # while there is one; a report is dated when it is heard
@@ -40,8 +40,8 @@ class LoadFailedError(LoadRefusedError):
 class LoadController:
     """Starts and stops the load. Its figures are in `Cluster.workload`."""
 
-    def __init__(self, components: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
-        self._components = components
+    def __init__(self, resources: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+        self._resources = resources
         self._feed = feed
         self._tell = tell
         self._process: RunningClient[OwnLoadState] | None = None
@@ -59,16 +59,16 @@ class LoadController:
 
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
         """Return workload, rate and whether the cluster is raw: from the request, the last one, or the settings."""
-        settings = self._components.settings
+        settings = self._resources.settings
         workload = request.workload or self._request.workload or settings.load.workload
         rate = request.rate or self._request.rate or settings.load.rate
         return workload, rate, request.is_raw or self._request.is_raw or settings.safety.raw
 
     async def preview(self, request: LoadRequest) -> CheckPreview:
         """Return what a load would do, and why it cannot start."""
-        actor = self._components.actor
-        if actor is None or self._components.read_only:
-            return CheckPreview(refusal=f"this console is read-only: {self._components.read_only}")
+        actor = self._resources.actor
+        if actor is None or self._resources.read_only:
+            return CheckPreview(refusal=f"this console is read-only: {self._resources.read_only}")
         if actor.disarmed:
             return CheckPreview(refusal=f"the console is disarmed: {actor.disarmed}")
         if not self.is_running and (heartbeat := read_own_load(actor.lab)) is not None:
@@ -84,7 +84,7 @@ class LoadController:
 
         Returns what runs. Raises LoadRefusedError.
         """
-        actor = self._components.actor
+        actor = self._resources.actor
         async with self._starting:
             preview = await self.preview(request)
             if preview.refusal:
@@ -101,22 +101,22 @@ class LoadController:
 
     async def _start_process(self, request: LoadRequest, preview: CheckPreview) -> LoadConfig:
         through_sql = preview.through_sql
-        components = self._components
-        actor = components.actor
+        resources = self._resources
+        actor = resources.actor
         assert actor is not None
         workload, rate, is_raw = self._complete(request)
         self._request = LoadRequest(workload, rate, is_raw)
-        run = create_run_name(actor.lab, components.clock.wall()) + LOAD_RUN_SUFFIX
+        run = create_run_name(actor.lab, resources.clock.wall()) + LOAD_RUN_SUFFIX
         try:
             parts = count_ranges(await actor.lab.list_instances())
-            common = build_config(actor.lab, actor.db.path, components.settings, run, parts)
+            common = build_config(actor.lab, actor.db.path, resources.settings, run, parts)
             common = replace(
-                common, speed=components.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
+                common, speed=resources.clock.speed, through_sql=through_sql, cluster_id=preview.cluster_id
             )
             config = LoadConfig(**asdict(common), workload=workload, rate=rate, threads=count_threads(rate))
             database = {"database": format_database(run)} if through_sql else {}
             await actor.record_action("load", on=True, id=run, **asdict(self._request), **database)
-            self._process = await asyncio.to_thread(components.start_load, config)
+            self._process = await asyncio.to_thread(resources.start_load, config)
         except (PlatformError, OSError) as error:
             raise LoadFailedError(f"its process did not start: {error}") from error
         self._has_begun.clear()
@@ -133,7 +133,7 @@ class LoadController:
             if self.state is not None and self.state.is_running:
                 self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
                 self._remove_files(self.state.run)
-                await remove_dead_keys(self._components, self._tell)
+                await remove_dead_keys(self._resources, self._tell)
                 trouble = f"its process has died; see {LOG_NAME} in the data folder"
                 self._pass_on(replace(self.state, phase=LoadPhase.ENDED, trouble=trouble))
         finally:
@@ -141,7 +141,7 @@ class LoadController:
 
     async def hear_others(self) -> None:
         """Pass on the reports of a load that another process of this data folder runs, until cancelled."""
-        actor = self._components.actor
+        actor = self._resources.actor
         assert actor is not None
         heard: OwnLoadState | None = None
         while True:
@@ -156,7 +156,7 @@ class LoadController:
             await asyncio.sleep(LOOK_PERIOD_S if heard is None else HEAR_PERIOD_S)
 
     def _pass_on(self, state: OwnLoadState) -> None:
-        now = self._components.clock.now()
+        now = self._resources.clock.now()
         self.state = state
         self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.trouble and not state.is_running:
@@ -165,7 +165,7 @@ class LoadController:
             listener(state)
 
     def _remove_files(self, run: str) -> None:
-        actor = self._components.actor
+        actor = self._resources.actor
         assert actor is not None
         with contextlib.suppress(OSError):  # Files of a dead process mean nothing.
             LoadFiles(actor.db.path.parent, actor.lab.id).remove_all(run)
@@ -180,6 +180,6 @@ class LoadController:
         """End the load with the session."""
         if self._process is None or self._following is None or self.state is None or not self.is_running:
             return
-        await end_with_session(self._process, self._following, is_embedded=self._components.embedded)
-        if self._components.embedded:
+        await end_with_session(self._process, self._following, is_embedded=self._resources.embedded)
+        if self._resources.embedded:
             self._remove_files(self.state.run)

@@ -42,10 +42,10 @@ from console.storage import StorageError
 
 from . import game_master
 from .check_controller import CheckController
-from .components import SessionResources
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
 from .load_controller import LoadController, LoadRefusedError
+from .resources import SessionResources
 from .verdict import find_diagnosed_incident, score_diagnosis, score_injection
 
 REVERTING_STATE = InjectionState.REVERTING
@@ -65,7 +65,7 @@ class Operations:
 
     def __init__(
         self,
-        components: SessionResources,
+        resources: SessionResources,
         timing: DetectionTiming,
         diagnoser: Diagnoser,
         consistency: CheckController,
@@ -73,13 +73,13 @@ class Operations:
         tell: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
-        self._components = components
+        self._resources = resources
         self._timing = timing
         self._diagnoser = diagnoser
         self._tell = tell
         self._changed = changed
-        self._now = components.clock.now
-        self.actor = components.actor
+        self._now = resources.clock.now
+        self.actor = resources.actor
         self.check = consistency
         self._own_load = own_load
         own_load.listeners.append(self._offer_load_faults)
@@ -94,7 +94,7 @@ class Operations:
 
     @property
     def _cluster(self) -> Cluster:
-        return self._components.pipeline.cluster
+        return self._resources.pipeline.cluster
 
     def list_faults(self) -> None:
         """List every fault kind; `check_availability` finds out later which of them work here."""
@@ -118,7 +118,7 @@ class Operations:
     async def preview(self, request: InjectionRequest) -> Preview:
         """Return the expected consequences of an injection; the cluster is not touched."""
         if self.actor is None:
-            return _build_refused_preview(request.kind, Refusal("READ_ONLY", self._components.no_actor_reason))
+            return _build_refused_preview(request.kind, Refusal("READ_ONLY", self._resources.no_actor_reason))
         if request.kind == game_master.GAME_MASTER:
             spec = game_master.GAME_MASTER_SPEC
             seconds = request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s
@@ -136,10 +136,10 @@ class Operations:
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault; return an injection per target."""
         if self.actor is None:
-            return Refusal("READ_ONLY", self._components.no_actor_reason)
+            return Refusal("READ_ONLY", self._resources.no_actor_reason)
         asked = self._now()
         try:
-            always = self._components.settings.safety.abort_if
+            always = self._resources.settings.safety.abort_if
             watch = abort_conditions.start_watch(request.abort_if, self._cluster, always)
         except abort_conditions.AbortError as error:
             await self.actor.record_action(
@@ -180,7 +180,7 @@ class Operations:
         """Report that another console, a command or the watchdog changed an injection of this lab."""
         now = self._now()
         if before is None and after.state.live:
-            clock = self._components.clock
+            clock = self._resources.clock
             began = max(0.0, now - (clock.wall() - after.began_wall) * clock.speed)
             self._timing.record_beginning(after.id, began)
             self._tell(Injected(now, began, after, after, elsewhere=True))
@@ -299,7 +299,7 @@ class Operations:
         """The fault is reverted and no longer secret: report how good the diagnosis was, or that it was missed."""
         injection = next((i for i in self.actor.injections if i.id == result.injection), None) if self.actor else None
         if injection is not None and result.outcome is Outcome.COMPLETE:
-            text, tone = score_injection(injection, result, self._components.pipeline.diagnosed)
+            text, tone = score_injection(injection, result, self._resources.pipeline.diagnosed)
             if text:
                 self._tell(Noted(self._now(), "diagnosis", text, tone))
         timer = self._timing.timer
@@ -309,7 +309,7 @@ class Operations:
         zero = timer.zero
         # Of several faults, the timer and the pane may each follow another one.
         if injection is not None and injection.called is not None:
-            own = find_diagnosed_incident(injection, injection.called, self._components.pipeline.diagnosed)
+            own = find_diagnosed_incident(injection, injection.called, self._resources.pipeline.diagnosed)
             incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
         run = self._diagnoser.find_run(incident)
         if run is not None and run.diagnosis is not None:
@@ -321,7 +321,7 @@ class Operations:
     async def arm(self, reason: str) -> Refusal | None:
         """Allow injections again."""
         if self.actor is None:
-            return Refusal("READ_ONLY", self._components.no_actor_reason)
+            return Refusal("READ_ONLY", self._resources.no_actor_reason)
         refusal = await self.actor.arm(reason)
         if refusal is None:
             self._tell(Noted(self._now(), "operator", f"armed: {reason}", "act"))
@@ -333,7 +333,7 @@ class Operations:
     async def detach(self) -> tuple[bool, str]:
         """Leave the injected faults in the system until their duration is over; this session reverts nothing from then
         on. Returns whether that is so, and one line for the operator."""
-        if self._components.embedded:
+        if self._resources.embedded:
             return False, "the simulated cluster ends with this console, and so do the injected faults"
         if self.actor is None or not self.actor.live:
             return True, "nothing was injected"
@@ -360,7 +360,7 @@ class Operations:
             request: For the latter.
         """
         if self.actor is None:
-            return self._components.no_actor_reason
+            return self._resources.no_actor_reason
         try:
             generators = [c.service for c in await self.actor.lab.list_instances() if c.role is Role.LOAD]
             if not generators:
@@ -417,17 +417,17 @@ class Operations:
 
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments that can be run here."""
-        experiments = self._components.experiments
+        experiments = self._resources.experiments
         return experiments.list_experiments() if experiments is not None else ()
 
     def run_experiment(self, name: str) -> str:
         """Start an experiment; return an empty text, or one line why it cannot start."""
-        experiments = self._components.experiments
+        experiments = self._resources.experiments
         return experiments.begin(name) if experiments is not None else "no experiment can be run here"
 
     async def confirm_rollback(self) -> str:
         """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
-        experiments = self._components.experiments
+        experiments = self._resources.experiments
         return await experiments.confirm_rollback() if experiments is not None else "no experiment has run here"
 
 

@@ -17,7 +17,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Emit, run_meanwhile, supervise
 from console.tikv.address import STORE_PORT, split_address
 
-from .components import SessionResources
+from .resources import SessionResources
 
 if TYPE_CHECKING:
     from console.tikv.grpc_channel import Endpoint
@@ -31,11 +31,11 @@ NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating regio
 class ReadingSupervisor:
     """Starts and stops the reading client, as the settings, the operator and the cluster's consent say."""
 
-    def __init__(self, components: SessionResources, sources: Sources, feed: Emit) -> None:
-        self._components = components
+    def __init__(self, resources: SessionResources, sources: Sources, feed: Emit) -> None:
+        self._resources = resources
         self._sources = sources
         self._feed = feed
-        self._choice = components.settings.observe.reads
+        self._choice = resources.settings.observe.reads
 
     def set_wanted(self, is_wanted: bool) -> None:
         """Read or do not read for the rest of the session, whatever the settings say."""
@@ -57,28 +57,28 @@ class ReadingSupervisor:
     def report_failure(self, why: str) -> None:
         """Report why the console does not read. The cluster is observed all the same, so no source has failed."""
         reason = clean_line(why, 300)
-        if reason != self._components.pipeline.cluster.reads.pause_reason:
-            self._feed(Observation(self._components.clock.now(), READER, PAUSE_KIND, reason))
+        if reason != self._resources.pipeline.cluster.reads.pause_reason:
+            self._feed(Observation(self._resources.clock.now(), READER, PAUSE_KIND, reason))
 
     async def _wait_a_turn(self) -> None:
-        clock = self._components.clock
+        clock = self._resources.clock
         await clock.sleep_until_due(clock.now(), PERMISSION_PERIOD_S)
 
     def _find_refusal(self) -> str | None:
         # The client has to start anew with such a lab: it would wait for ever on the stores and regions of the old one.
-        if (scratch := read_record(self._components.project)) is not None and not scratch.is_ready:
+        if (scratch := read_record(self._resources.project)) is not None and not scratch.is_ready:
             return LAB_RENEWED
         if self._choice != "auto":
             return TURNED_OFF if self._choice == "off" else None
         instances = list(self._sources.directory.instances.values())
         stores = [instance for instance in instances if instance.role is Role.STORE]
-        if self._components.read_only or describe_forbidden(instances, stores, "no consent"):
+        if self._resources.read_only or describe_forbidden(instances, stores, "no consent"):
             return NOT_ALLOWED
         return None
 
     def _list_up_stores(self) -> list[int]:
         """Return the ids of the stores that PD calls up, without those that are known not to run."""
-        cluster = self._components.pipeline.cluster
+        cluster = self._resources.pipeline.cluster
         ended = {name for name, instance in cluster.instances.items() if instance.state != "running"}
         listed = (store.pd for name, store in cluster.stores.items() if name not in ended)
         return [pd.id for pd in listed if pd is not None and pd.state == "Up"]
@@ -90,22 +90,22 @@ class ReadingSupervisor:
         from console.observe.reading_client import ReadingClient
         from console.tikv.raw_client import RawClient
 
-        components = self._components
-        load_tls = build_tls if components.actor is None else components.actor.lab.load_tls
-        client = RawClient(self._sources.pd, self._find_endpoint, load_tls(components.settings))
-        await ReadingClient(self._sources.pd, client, components.clock, self._feed).run(self._list_up_stores())
+        resources = self._resources
+        load_tls = build_tls if resources.actor is None else resources.actor.lab.load_tls
+        client = RawClient(self._sources.pd, self._find_endpoint, load_tls(resources.settings))
+        await ReadingClient(self._sources.pd, client, resources.clock, self._feed).run(self._list_up_stores())
 
     async def _find_endpoint(self, store_id: int) -> Endpoint:
         """Return where a store is reached: through its platform, or without one at the address that it advertises."""
         from console.faults.server_endpoint import open_store_endpoint
         from console.tikv.grpc_channel import Endpoint
 
-        stores = self._components.pipeline.cluster.stores.values()
+        stores = self._resources.pipeline.cluster.stores.values()
         store = next((store for store in stores if store.pd is not None and store.pd.id == store_id), None)
         if store is None or store.pd is None:
             raise PlatformError(f"PD lists no store {store_id}")
         instance = self._sources.directory.instances.get(store.name)
-        if (actor := self._components.actor) is not None:
+        if (actor := self._resources.actor) is not None:
             instance = instance or await actor.lab.find_added_store(store.pd.address)
             if instance is not None:
                 return await open_store_endpoint(actor.lab, instance, store.pd.address)

@@ -17,8 +17,8 @@ from console.model.component_health import evaluate_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import Complaint
 
-from .components import SessionResources
 from .operations import Operations
+from .resources import SessionResources
 
 CHECK_PERIOD_S = 5.0
 EVALUATED_S = 20.0  # a client works well until the leaders return to the store that it cannot reach
@@ -30,9 +30,9 @@ class ClientRestarter:
     """Implements `Sink`: it notes when the last fault began and ended. `run` looks after the client."""
 
     def __init__(
-        self, components: SessionResources, operations: Operations, tell: Callable[[SessionEvent], None]
+        self, resources: SessionResources, operations: Operations, tell: Callable[[SessionEvent], None]
     ) -> None:
-        self._components = components
+        self._resources = resources
         self._operations = operations
         self._tell = tell
         self._began: float | None = None
@@ -49,12 +49,12 @@ class ClientRestarter:
 
     async def run(self) -> None:
         """Start the client again where it is stuck, until cancelled."""
-        clock = self._components.clock
-        pipeline = self._components.pipeline
+        clock = self._resources.clock
+        pipeline = self._resources.pipeline
         while True:
             await clock.sleep(CHECK_PERIOD_S)
-            actor = self._components.actor
-            experiments = self._components.experiments
+            actor = self._resources.actor
+            experiments = self._resources.experiments
             is_measuring = experiments is not None and experiments.run is not None and experiments.run.running
             if self._began is None or self._ended is None or actor is None or actor.live or is_measuring:
                 continue

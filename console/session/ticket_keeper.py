@@ -37,8 +37,8 @@ from console.storage import StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
 
-from .components import SessionResources
 from .diagnoser import RULES_AUTHOR
+from .resources import SessionResources
 from .tickets import Tickets
 from .verdict import find_diagnosed_incident
 
@@ -74,12 +74,12 @@ class TicketKeeper:
 
     def __init__(
         self,
-        components: SessionResources,
+        resources: SessionResources,
         ticket_book: Tickets,
         diagnosed: Callable[[], Sequence[DiagnosedIncident]],
         tell: Callable[[SessionEvent], None],
     ) -> None:
-        self._components = components
+        self._resources = resources
         self._ticket_book = ticket_book
         self._diagnosed = diagnosed
         self._tell = tell
@@ -132,18 +132,18 @@ class TicketKeeper:
 
     async def close(self) -> None:
         """Write the remaining changes, and close the tickets of a simulated cluster, which ends with its console."""
-        if not self._components.keeps_history:
+        if not self._resources.keeps_history:
             return
         try:
             async with asyncio.timeout(CLOSE_S):
                 await self.write_tickets(last=True)
                 if self._written:
-                    await release_lease(self._components.database, self.lab, self._lease_name, self.who)
-            if self._components.embedded and self._components.db is not None:
-                now = self._components.clock.wall()
-                for ticket in await tickets.list_ongoing_tickets(self._components.db, self.lab, now + 1.0):
+                    await release_lease(self._resources.database, self.lab, self._lease_name, self.who)
+            if self._resources.embedded and self._resources.db is not None:
+                now = self._resources.clock.wall()
+                for ticket in await tickets.list_ongoing_tickets(self._resources.db, self.lab, now + 1.0):
                     await tickets.record_end(
-                        self._components.db, self.who, ticket.id, now, "the console closed its simulated cluster"
+                        self._resources.db, self.who, ticket.id, now, "the console closed its simulated cluster"
                     )
         except (StorageError, TimeoutError) as error:
             LOG.warning("tickets: the last of this session was not written: %s", error)
@@ -154,7 +154,7 @@ class TicketKeeper:
         Args:
             last: Also those of incidents that have not settled yet.
         """
-        if self._components.db is None:
+        if self._resources.db is None:
             return
         try:
             for diagnosed in self._diagnosed():
@@ -179,11 +179,11 @@ class TicketKeeper:
         return f"{TICKET_LEASE_PREFIX}{os.getpid()}"
 
     def _now(self) -> float:
-        return self._components.clock.now()
+        return self._resources.clock.now()
 
     def _to_wall_time(self, t: float) -> float:
         """Return the wall time of a moment on the session clock."""
-        return self._components.clock.wall() - (self._now() - t) / self._components.clock.speed
+        return self._resources.clock.wall() - (self._now() - t) / self._resources.clock.speed
 
     def _is_unwritten(self, diagnosed: DiagnosedIncident) -> bool:
         incident = diagnosed.incident
@@ -213,24 +213,24 @@ class TicketKeeper:
         return _WrittenState(ticket, seen, diagnosis.severity, diagnosis.fault, ended, diagnosis.is_over)
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:
-        db = self._components.database
+        db = self._resources.database
         incident = diagnosed.incident
         before = self._written.get(incident.id)
         component, symptom = identify_cause(incident)
         if before is not None:  # a ticket keeps its cause while more findings arrive
             ticket = await tickets.find_ticket(db, before.ticket)
             component, symptom = (ticket.component, ticket.symptom) if ticket is not None else (component, symptom)
-        recording = self._components.recording
+        recording = self._resources.recording
         sighting = tickets.Sighting(
             lab=self.lab,
-            project=self._components.project,
-            mode=self._components.mode.value,
+            project=self._resources.project,
+            mode=self._resources.mode.value,
             component=component,
             symptom=symptom,
             severity=diagnosed.diagnosis.severity,
             began_wall=self._to_wall_time(incident.began),
-            now_wall=self._components.clock.wall(),
-            evidence=_list_evidence(incident, self._components.pipeline.cluster),
+            now_wall=self._resources.clock.wall(),
+            evidence=_list_evidence(incident, self._resources.pipeline.cluster),
             diagnosis=_build_diagnosis_data("rules", diagnosed.diagnosis),
             record=str(recording.path) if recording is not None else "",
         )
@@ -246,7 +246,7 @@ class TicketKeeper:
     def _describe_end(self, began: float, ended: float) -> str:
         from console.reports.incident_report import measure_impact  # it can replay records, which no start needs
 
-        cluster = self._components.pipeline.cluster
+        cluster = self._resources.pipeline.cluster
         impact = None if cluster.workload.by_stores else measure_impact(cluster.workload.intervals, began, ended)
         reads = build_client_stats(cluster, began, ended).reads
         return format_end(ended - began, None if impact is None else impact.lost, reads.stall.total_s if reads else 0.0)
@@ -258,14 +258,14 @@ class TicketKeeper:
             written = self._written[merged_id]
             self._written[merged_id] = replace(written, ended=True)
             if not any(w.ticket == written.ticket and not w.ended for w in self._written.values()):
-                wall = self._components.clock.wall()
+                wall = self._resources.clock.wall()
                 await tickets.record_end(
-                    self._components.database, self.who, written.ticket, wall, "part of another incident"
+                    self._resources.database, self.who, written.ticket, wall, "part of another incident"
                 )
 
     async def _link_events(self) -> None:
         """Add answers, revealed injections and ended runs to the tickets of their incidents."""
-        db = self._components.database
+        db = self._resources.database
         unwritten = {
             j.incident.id for j in self._diagnosed() if self._is_unwritten(j) and j.incident.id not in self._written
         }
@@ -284,7 +284,7 @@ class TicketKeeper:
                 continue
             if found is not None and found.incident.id in self._written:
                 text = f"{injection.kind} on {injection.component} ({injection.id})"
-                actor = self._components.actor
+                actor = self._resources.actor
                 ours = actor is None or injection.owner == actor.policy.owner
                 who = self.who if ours else "another process"
                 await tickets.link_ticket(db, who, self._written[found.incident.id].ticket, injection=text)
@@ -303,12 +303,12 @@ class TicketKeeper:
             return
         incidents = [j.incident for j in self._diagnosed()]
         # Without an incident, orange only means that there is no load.
-        well = evaluate_level(self._components.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
+        well = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
         if not well or any(i.ended is None and i.sure for i in incidents):
             return
-        db = self._components.database
-        now = self._components.clock.wall()
-        actor = self._components.actor
+        db = self._resources.database
+        now = self._resources.clock.wall()
+        actor = self._resources.actor
         other = await find_holder(db, actor.lab.id, CONSOLE_LEASE) if actor is not None else None
         if other is None or other.pid == os.getpid() or not other.alive:  # another console may see more than this one
             old_tickets = await tickets.list_ongoing_tickets(db, self.lab, now - MIN_HEALTHY_S)
@@ -322,12 +322,12 @@ class TicketKeeper:
 
         Injected faults and notes, which may name them, are left out.
         """
-        if self._components.db is None:
+        if self._resources.db is None:
             return ()
         component, symptom = identify_cause(diagnosed.incident)
         own = self._written.get(diagnosed.incident.id)
         try:
-            alike = await tickets.find_similar_tickets(self._components.db, self.lab, component, symptom)
+            alike = await tickets.find_similar_tickets(self._resources.db, self.lab, component, symptom)
         except StorageError:
             return ()
         mine = own.ticket if own is not None else ""

@@ -18,7 +18,7 @@ from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
 
-from .components import SessionResources
+from .resources import SessionResources
 
 if TYPE_CHECKING:
     from console.reports.incident_report import IncidentReport
@@ -99,19 +99,19 @@ class Tickets:
         self.incidents: dict[str, str] = {}  # incident of this session, by ticket
 
     @staticmethod
-    def create(components: SessionResources) -> Tickets:
+    def create(resources: SessionResources) -> Tickets:
         """Create the tickets of a session's lab.
 
         Every simulated cluster is a new one, so their tickets share one name; those of `chaos-console sim`, which
         others use too and which outlives a console, have another.
         """
-        actor = components.actor
+        actor = resources.actor
         if actor is None:
             return Tickets()
-        simulated = components.mode is Mode.SIMULATED
-        name = SIMULATED_PLACES[0] if components.embedded else SIMULATED_PLACES[1]
-        lab = f"{name}/{components.project}" if simulated else actor.lab.id
-        return Tickets(components.db, lab, actor.policy.who, actor.record_action)
+        simulated = resources.mode is Mode.SIMULATED
+        name = SIMULATED_PLACES[0] if resources.embedded else SIMULATED_PLACES[1]
+        lab = f"{name}/{resources.project}" if simulated else actor.lab.id
+        return Tickets(resources.db, lab, actor.policy.who, actor.record_action)
 
     async def list_tickets(self) -> tuple[Ticket, ...]:
         """Return the tickets, unresolved ones first, then the newest. Raises UnavailableError."""

@@ -20,7 +20,7 @@ from console.model.vocabulary import (
 from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 
-from .components import SessionResources
+from .resources import SessionResources
 
 CLOCK_TOLERANCE_S = 1.0  # the time of an engine event may lie a little before the console's own call
 ONSET_TOLERANCE_S = (
@@ -40,7 +40,7 @@ def match_incident(zero: float, components: Collection[str] | None, incidents: S
     candidates = [i for i in incidents if not i.flicker]
     since = [i for i in candidates if _can_be_effect(zero, i.opened, i.began)]
     for incident in since:
-        if incident.components and (components is None or set(components) & set(incident.components)):
+        if incident.components and (components is None or set(resources) & set(incident.components)):
             return incident
     for incident in since:
         if not incident.components:
@@ -75,7 +75,7 @@ def _can_be_effect(zero: float, seen: float, onset: float) -> bool:
     return seen >= zero - CLOCK_TOLERANCE_S and onset >= zero - ONSET_TOLERANCE_S
 
 
-async def find_earlier_start(components: SessionResources, lab: str, incident: Incident) -> float | None:
+async def find_earlier_start(resources: SessionResources, lab: str, incident: Incident) -> float | None:
     """Return the beginning in Unix seconds, or None.
 
     A ticket counts only while a console is open, which would have closed it if the incident had ended in between.
@@ -83,18 +83,18 @@ async def find_earlier_start(components: SessionResources, lab: str, incident: I
     Args:
         lab: That of the tickets.
     """
-    actor = components.actor
-    db = components.db
+    actor = resources.actor
+    db = resources.db
     if actor is None or db is None:
         return None
-    opened_wall = components.clock.wall() - components.clock.now() / components.clock.speed
+    opened_wall = resources.clock.wall() - resources.clock.now() / resources.clock.speed
     for injection in reversed(actor.live):
         is_there = list_valid_components(injection.kind, injection.component).intersection(incident.components)
         if is_there and injection.began_wall <= opened_wall:
             return injection.began_wall
     try:
         console = await find_holder(db, actor.lab.id, CONSOLE_LEASE)
-        ongoing = await tickets.list_ongoing_tickets(db, lab, components.clock.wall())
+        ongoing = await tickets.list_ongoing_tickets(db, lab, resources.clock.wall())
     except StorageError:
         return None
     if console is None or not console.alive or components.keeps_history:

@@ -25,7 +25,7 @@ from console.storage.diary import (
     record_watched_time,
 )
 
-from .components import SessionResources
+from .resources import SessionResources
 
 LOG = logging.getLogger(__name__)
 WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry
@@ -38,11 +38,11 @@ class WatchDiary:
         lab: The name under which the tickets are stored.
     """
 
-    def __init__(self, components: SessionResources, lab: str) -> None:
-        self._components = components
+    def __init__(self, resources: SessionResources, lab: str) -> None:
+        self._resources = resources
         self._lab = lab
         self._session = uuid.uuid4().hex
-        self._began = components.clock.wall()
+        self._began = resources.clock.wall()
         self._saw = True
 
     async def run(self) -> None:
@@ -53,8 +53,8 @@ class WatchDiary:
 
     async def write_entry(self) -> None:
         """Write the watched time until now. An unobservable cluster is not watched; afterwards a new period begins."""
-        cluster = self._components.pipeline.cluster
-        now = self._components.clock.wall()
+        cluster = self._resources.pipeline.cluster
+        now = self._resources.clock.wall()
         seen = tuple(sorted({*cluster.stores, *cluster.members}, key=natural_sort_key))
         saw = self._saw
         self._saw = bool(seen) and not is_unobservable(cluster)
@@ -63,17 +63,17 @@ class WatchDiary:
         if not saw:
             self._session = uuid.uuid4().hex
             self._began = now
-        mode = self._components.mode.value
+        mode = self._resources.mode.value
         try:
             await record_watched_time(
-                self._components.database, WatchedTime(self._session, self._lab, mode, seen, self._began, now)
+                self._resources.database, WatchedTime(self._session, self._lab, mode, seen, self._began, now)
             )
-            await diary.record_sizes(self._components.database, self._lab, now, _read_sizes(cluster))
+            await diary.record_sizes(self._resources.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):
-                await record_minute(self._components.database, mode, minute)
+                await record_minute(self._resources.database, mode, minute)
             if (slowest_ms := _find_slowest_pd_answer(cluster)) is not None:
                 answer = AnswerTime(now, self._lab, PD_SERVICE, slowest_ms)
-                await record_answer_time(self._components.database, mode, answer)
+                await record_answer_time(self._resources.database, mode, answer)
         except StorageError as error:
             LOG.warning("that this cluster is watched could not be written: %s", error)
 

@@ -12,7 +12,7 @@ from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, watch_news
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts
 
-from .components import SessionResources
+from .resources import SessionResources
 
 LOG = logging.getLogger(__name__)
 CHECK_PERIOD_S = 4.0
@@ -28,16 +28,16 @@ class RepositoryFeed:
     """
 
     def __init__(
-        self, components: SessionResources, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
+        self, resources: SessionResources, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
     ) -> None:
-        self._components = components
+        self._resources = resources
         self._tell = tell
         self._has_secret = has_secret
         self._last: int | None = None
 
     async def run(self) -> None:
         """Report new events until cancelled. A simulated cluster within this process has no repositories."""
-        while not self._components.embedded:
+        while not self._resources.embedded:
             try:
                 await self.report_new_events()
             except StorageError as error:
@@ -51,8 +51,8 @@ class RepositoryFeed:
         """
         if self._has_secret():
             return
-        db = self._components.database
-        clock = self._components.clock
+        db = self._resources.database
+        clock = self._resources.clock
         if self._last is None:
             self._last = await watch_news.find_newest_number(db)
         for number, event in await watch_news.list_events_after(db, self._last):
@@ -65,12 +65,12 @@ class RepositoryFeed:
 
         There are none in a blind session or while a fault is secret: a commit that names the drill would reveal it.
         """
-        if self._components.db is None or self._components.embedded or self._has_secret():
+        if self._resources.db is None or self._resources.embedded or self._has_secret():
             return ()
-        clock = self._components.clock
+        clock = self._resources.clock
         began = clock.wall() - (clock.now() - diagnosed.incident.began) / clock.speed
         try:
-            found = await watch_news.list_events_before(self._components.db, began, RECENT_CHANGES_S)
+            found = await watch_news.list_events_before(self._resources.db, began, RECENT_CHANGES_S)
         except StorageError:
             return ()
         return tuple(f"{(began - e.at_wall) / 60:.0f} min before: {e.kind} {e.summary}" for e in found)
@@ -87,12 +87,12 @@ class UnsentAlertFeed:
 
     def __init__(
         self,
-        components: SessionResources,
+        resources: SessionResources,
         lab: str,
         tell: Callable[[SessionEvent], None],
         has_secret: Callable[[], bool],
     ) -> None:
-        self._components = components
+        self._resources = resources
         self._lab = lab
         self._tell = tell
         self._has_secret = has_secret
@@ -105,13 +105,13 @@ class UnsentAlertFeed:
 
     async def run(self) -> None:
         """Follow the watch until cancelled. A simulated cluster within this process has none."""
-        while not self._components.embedded:
+        while not self._resources.embedded:
             await self.report_news()
             await asyncio.sleep(calculate_beat_delay(CHECK_PERIOD_S))
 
     async def report_news(self) -> None:
         """Report the alerts that have reached nobody since the last call."""
-        home = self._components.database.path.parent
+        home = self._resources.database.path.parent
         found = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
         if found == self._unsent or self._has_secret():
             return
@@ -119,4 +119,4 @@ class UnsentAlertFeed:
         self._unsent = found
         for alert in found:
             if alert.at not in known:
-                self._tell(Noted(self._components.clock.now(), "alerts", str(alert), "bad"))
+                self._tell(Noted(self._resources.clock.now(), "alerts", str(alert), "bad"))

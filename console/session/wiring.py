@@ -12,7 +12,6 @@ from console.settings import get_state_dir
 
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
-from .components import SessionResources
 from .contests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
@@ -23,6 +22,7 @@ from .load_controller import LoadController
 from .lookups import Lookups
 from .operations import Operations
 from .own_reads import ReadingSupervisor
+from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
 from .stuck_client import ClientRestarter
 from .ticket_keeper import TicketKeeper
@@ -31,21 +31,21 @@ from .timeline import Timeline
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
 
 
-def build_session(components: SessionResources) -> Session:
+def build_session(resources: SessionResources) -> Session:
     """Return a session over these components; it is not yet started."""
-    clock = components.clock
-    pipeline = components.pipeline
-    actor = components.actor
+    clock = resources.clock
+    pipeline = resources.pipeline
+    actor = resources.actor
     changes = ChangeCounter()
     tasks = Tasks()
 
     # Events
     timeline = Timeline()
     sinks = Sinks(timeline, LogSink(), changed=changes.note_change)
-    tickets = Tickets.create(components)
-    ticket_keeper = TicketKeeper(components, tickets, lambda: pipeline.diagnosed, sinks.tell)
+    tickets = Tickets.create(resources)
+    ticket_keeper = TicketKeeper(resources, tickets, lambda: pipeline.diagnosed, sinks.tell)
     sinks.add_sink(ticket_keeper)
-    _connect_recording(components, sinks)
+    _connect_recording(resources, sinks)
 
     # Observing
     def feed(obs: Observation) -> None:  # the sources exist before the session, and emit only after its start
@@ -60,10 +60,10 @@ def build_session(components: SessionResources) -> Session:
         return {f.component for f in pipeline.detection.active_findings if f.component}
 
     sources = Sources(
-        components.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
+        resources.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
     )
     usage = UsageHistory()
-    inspector = ComponentInspector(components.plan.instances, pipeline, usage)
+    inspector = ComponentInspector(resources.plan.instances, pipeline, usage)
 
     # Acting
     def report_diagnosis(run: DiagnosisRun) -> None:
@@ -71,11 +71,11 @@ def build_session(components: SessionResources) -> Session:
 
     timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
-    consistency = CheckController(components, feed, sinks.tell)
-    own_load = LoadController(components, feed, sinks.tell)
-    operations = Operations(components, timing, diagnoser, consistency, own_load, sinks.tell, changes.note_change)
+    consistency = CheckController(resources, feed, sinks.tell)
+    own_load = LoadController(resources, feed, sinks.tell)
+    operations = Operations(resources, timing, diagnoser, consistency, own_load, sinks.tell, changes.note_change)
 
-    stuck_client = ClientRestarter(components, operations, sinks.tell)
+    stuck_client = ClientRestarter(resources, operations, sinks.tell)
     sinks.add_sink(stuck_client)
 
     # Diagnosing
@@ -83,12 +83,12 @@ def build_session(components: SessionResources) -> Session:
         """Return whether somebody must find the fault here without hints from other sources."""
         return pipeline.detection.blind or operations.master.keeps_secret
 
-    repositories = RepositoryFeed(components, sinks.tell, has_secret)
-    unsent_alerts = UnsentAlertFeed(components, tickets.lab, sinks.tell, has_secret)
+    repositories = RepositoryFeed(resources, sinks.tell, has_secret)
+    unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.tell, has_secret)
     tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component)
-    record = components.recording
+    record = resources.recording
     policy = DiagnosisPolicy(
-        components.settings.diagnose,
+        resources.settings.diagnose,
         pipeline,
         diagnoser,
         inspector.inspect_component,
@@ -103,14 +103,14 @@ def build_session(components: SessionResources) -> Session:
     )
 
     session = Session(
-        components=components,
+        resources=resources,
         changes=changes,
         tasks=tasks,
         timeline=timeline,
         sinks=sinks,
         ticket_keeper=ticket_keeper,
         sources=sources,
-        reading=ReadingSupervisor(components, sources, feed),
+        reading=ReadingSupervisor(resources, sources, feed),
         usage=usage,
         inspector=inspector,
         timing=timing,
@@ -125,10 +125,10 @@ def build_session(components: SessionResources) -> Session:
         policy=policy,
         deciding_tests=deciding_tests,
         lookups=Lookups(
-            components.db,
-            components.mode.value,
+            resources.db,
+            resources.mode.value,
             tickets,
-            components.settings,
+            resources.settings,
             keeps_secret=lambda: operations.master.keeps_secret,
             start_task=tasks.start,
             read_logs=inspector.read_logs,
@@ -137,12 +137,12 @@ def build_session(components: SessionResources) -> Session:
     return session
 
 
-def _connect_recording(components: SessionResources, sinks: Sinks) -> None:
+def _connect_recording(resources: SessionResources, sinks: Sinks) -> None:
     """Write the injector's acts into the flight record, and report if there is none or it fails."""
-    record = components.recording
-    clock = components.clock
+    record = resources.recording
+    clock = resources.clock
     if record is not None:
         sinks.add_sink(RecordSink(record))
         record.failed = lambda why: sinks.tell(Noted(clock.now(), "console", why, "warn"))
-    elif components.no_record_reason:
-        sinks.tell(Noted(0.0, "console", f"this session has no flight record: {components.no_record_reason}", "bad"))
+    elif resources.no_record_reason:
+        sinks.tell(Noted(0.0, "console", f"this session has no flight record: {resources.no_record_reason}", "bad"))

@@ -205,7 +205,7 @@ def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
     async def play() -> None:
         spec = ClusterSpec(mode="txn" if obstacle == "txn" else "raw")
         async with open_virtual_session(1, cluster=spec) as session:
-            world, actor = get_world_lab(session).world, session.components.actor
+            world, actor = get_world_lab(session).world, session.resources.actor
             assert actor is not None
             if obstacle == "read-only":
                 actor.policy = replace(actor.policy, read_only="it was asked for")

@@ -19,15 +19,15 @@ from console.storage.leases import read_boot_clock, read_boot_id
 
 async def add_foreign_fault(demo: GuidedDemo) -> int:
     """Stand in for the chapters: meanwhile, a shell injects a fault."""
-    components, now = demo._session.components, time.time()
-    lab, target = components.actor.lab.id, Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
+    components, now = demo._session.resources, time.time()
+    lab, target = resources.actor.lab.id, Target("tikv1", "c" * 64, "lab-tikv1-1", "2026-01-01T00:00:00Z")
     fault = Injection(
         "x1", lab, "pause", (target,), undo={"container": "c" * 64}, owner=DETACHED_OWNER, began_wall=now,
         expires_wall=now + 300, boot=read_boot_id(), expires_boot=read_boot_clock() + 300,
         state=InjectionState.VERIFIED,
     )  # fmt: skip
-    await Journal(components.database, lab).begin(fault)
-    await components.actor.refresh()
+    await Journal(resources.database, lab).begin(fault)
+    await resources.actor.refresh()
     return ExitCode.NOT_RUN
 
 

@@ -133,7 +133,7 @@ async def test_the_stale_reads_of_the_library_are_rejected_on_a_simulated_cluste
     session = await open_session(Options(sim=True, seed=3, speed=5, home=tmp_path, settings=Settings()))
     try:
         await session.start()
-        db, experiment = session.components.database, load_experiment("consistency-stale-reads")
+        db, experiment = session.resources.database, load_experiment("consistency-stale-reads")
         run = await runner.run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
         stored = await runs.find_run(db, run.id)
     finally:

@@ -86,14 +86,14 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
     assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unordered
 
     await session.ticket_keeper.write_tickets(last=True)
-    alike = await tickets.find_similar_tickets(session.components.db, session.ticket_keeper.lab, "tikv1", "crashed")
+    alike = await tickets.find_similar_tickets(session.resources.db, session.ticket_keeper.lab, "tikv1", "crashed")
     (ticket,) = (t for t in alike if t.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
 
     await session.close("the record is read")
     for blind in (False, True):
         replay = DiagnosisPipeline(blind=blind)
-        for obs in read_record(session.components.recording.path).observations:
+        for obs in read_record(session.resources.recording.path).observations:
             replay.feed(obs)
         assert list_named(replay.diagnosed, "tikv1") == ["crash", "kill"]
 

@@ -75,8 +75,8 @@ async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypat
             return
         assert (run.status, run.rollback) == (Status.CONFIRMED, Outcome.COMPLETE), run.why
         assert all(g.passed for g in run.gates if g.mandatory), run.gates
-        assert session.components.actor is not None
-        assert not session.components.actor.live
+        assert session.resources.actor is not None
+        assert not session.resources.actor.live
         row = await runs.find_run(db, run.id)
         assert row is not None
         assert has_run_files(Path(row.folder), run.id)
@@ -129,7 +129,7 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
         install_experiments(session, tmp_path)
         await session.operations.revert_all("enough")
         assert "arm it first" in session.operations.run_experiment("domain-n-1")
-        db = session.components.database
+        db = session.resources.database
         run = await run_experiment(session, load_experiment("domain-n-1"), tmp_path, db, lambda what, said: None)
         assert (run.refused, run.samples) == ("DISARMED", ())
     finally:

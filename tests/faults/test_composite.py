@@ -128,7 +128,7 @@ async def test_the_game_master_keeps_it_secret_until_it_is_over(bed: Bed, sessio
     told = len(session.timeline.events)
     done = await session.operations.inject(InjectionRequest("game-master", "random", duration_s=60))
     assert not isinstance(done, Refusal), done
-    (real,) = session.components.actor.live  # type: ignore[union-attr]
+    (real,) = session.resources.actor.live  # type: ignore[union-attr]
     (shown,) = session.view().active
     assert (done[0].kind, shown.kind, shown.component) == ("hidden", "hidden", "hidden")
     assert real.component not in repr((done, shown, session.view().timer))

@@ -42,7 +42,7 @@ async def test_expiry_by_itself(bed: Bed, sessions: Sessions, kind: str, target:
     assert await bed.snapshot_service(target) != picture
 
     async def is_reverted() -> bool:
-        return map_states(session.components.recording.path.parents[1] / "console.db")[injection.id] == "reverted"  # type: ignore[union-attr]
+        return map_states(session.resources.recording.path.parents[1] / "console.db")[injection.id] == "reverted"  # type: ignore[union-attr]
 
     await bed.wait_until(is_reverted, "the end of the injection")
     assert await bed.snapshot_service(target) == picture
@@ -73,8 +73,8 @@ async def test_the_journal_knows_what_ended_a_fault(
     await wait_until_observed(session)
     done = await session.operations.inject(InjectionRequest("pause", "tikv1", **options))
     assert not isinstance(done, Refusal), done
-    assert session.components.recording is not None
-    database = session.components.recording.path.parents[1] / "console.db"
+    assert session.resources.recording is not None
+    database = session.resources.recording.path.parents[1] / "console.db"
     await end(session)
 
     async def is_reverted() -> bool:
@@ -91,8 +91,8 @@ async def test_a_second_console_may_look(bed: Bed, sessions: Sessions) -> None:
     second = await sessions(record=False)
     view = second.view()
     assert view.read_only
-    assert first.components.actor is not None
-    assert first.components.actor.policy.owner in view.read_only_reason
+    assert first.resources.actor is not None
+    assert first.resources.actor.policy.owner in view.read_only_reason
     await asyncio.gather(wait_until_observed(first), wait_until_observed(second))
     began = await bed.read_time()
     refused = await second.operations.inject(InjectionRequest("pause", "tikv1"))
@@ -192,7 +192,7 @@ async def test_a_console_that_missed_its_renewals_still_owns_its_new_fault(sessi
     """On a starved machine the watchdog took such a fault for that of a dead console, while it was being applied."""
     session = await sessions()
     await wait_until_observed(session)
-    actor = session.components.actor
+    actor = session.resources.actor
     await actor.db.execute("UPDATE leases SET expires = 0 WHERE name = ?", (CONSOLE_LEASE,))
     await inject_or_fail(session, "pause", "tikv1")
     assert (await find_holder(actor.db, actor.lab.id, CONSOLE_LEASE)).alive

@@ -48,7 +48,7 @@ async def test_from_the_intent_to_the_engine_and_back(sessions: Sessions, monkey
         root.removeHandler(log)
         root.setLevel(logging.NOTSET)
         read_login.cache_clear()
-    rows = await audit.read_rows(session.components.database)
+    rows = await audit.read_rows(session.resources.database)
     words = {r.action: json.loads(r.data).get("correlation") for r in rows}
     assert {"session", "inject", "revert", "refused", "disarm", "arm", "note"} <= set(words)
     assert words["inject"] == words["revert"], "the end of an injection belongs to its beginning"

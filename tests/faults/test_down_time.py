@@ -109,8 +109,8 @@ def test_the_former_values_return(monkeypatch: pytest.MonkeyPatch, is_target_gon
 def test_the_experiment_shows_the_repair(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=4, regions=8)) as session:
-            assert session.components.actor is not None
-            experiment, db = load_experiment("domain-replica-repair"), session.components.actor.db
+            assert session.resources.actor is not None
+            experiment, db = load_experiment("domain-replica-repair"), session.resources.actor.db
             run = await run_experiment(session, experiment, tmp_path, db, lambda what, said: None)
         assert (run.status, run.effects.lost_replicas) == (Status.CONFIRMED, (6, 0)), run.why
 

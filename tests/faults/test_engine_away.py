@@ -134,10 +134,8 @@ async def test_a_session_lives_through_it(bed: Bed, sessions: Sessions, tmp_path
     await door.open()
     session = await sessions(address=door.url, record=False)
     assert await session.wait_until(lambda: len(session.view().cluster.instances) >= 7, 20)
-    assert session.components.actor is not None
-    await (
-        session.components.actor.list_availability()
-    )  # finished first: a helper could not be removed without an engine
+    assert session.resources.actor is not None
+    await session.resources.actor.list_availability()  # finished first: a helper could not be removed without an engine
     await door.shut()
     assert await session.wait_until(lambda: not session.view().cluster.sources["docker"].ok, 20)
     refused = await session.operations.inject(InjectionRequest("pause", "tikv1"))

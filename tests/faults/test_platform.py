@@ -57,7 +57,7 @@ async def test_it_is_observed_broken_diagnosed_and_reverted(session: Session, ki
     assert diagnosis.hypotheses[0].supporting[0].startswith("paper ")
     assert "docker" not in repr(diagnosis).lower()
 
-    (result,) = await session.components.actor.revert_all("enough", disarm=False)
+    (result,) = await session.resources.actor.revert_all("enough", disarm=False)
     assert result.outcome is Outcome.COMPLETE
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", DEADLINE_S)
 

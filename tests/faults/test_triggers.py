@@ -238,9 +238,9 @@ async def test_nothing_is_left_after_a_sigkill_of_the_console(bed: SimBed, shell
 def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
-            assert session.components.actor is not None
+            assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
-            run = await run_experiment(session, experiment, tmp_path, session.components.actor.db, lambda *_: None)
+            run = await run_experiment(session, experiment, tmp_path, session.resources.actor.db, lambda *_: None)
             assert [crash.words.is_over_hung_disk for crash in session.view().cluster.crashes] == [True]
         assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
 

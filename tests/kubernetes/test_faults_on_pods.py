@@ -198,7 +198,7 @@ async def test_a_fault_that_the_node_cannot_apply_is_withdrawn(
     assert not any(kube.state.objects.get(resource) for resource in ("networkchaos", "iochaos"))
     assert kube.state.objects["podnetworkchaos"]["tikv1"]["spec"] == foreign["spec"]
     assert not any("missed" in e.text for e in session.timeline.events)
-    written = read_record(session.components.recording.path).observations
+    written = read_record(session.resources.recording.path).observations
     assert [o.kind for o in written if o.src == "lab" and failure in o.data.get("failed", "")] == ["inject", "reverted"]
     assert not list_injections(written)
     assert (await session.operations.preview(InjectionRequest("partition", "tikv2"))).refusal is None

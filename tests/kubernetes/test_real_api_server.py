@@ -107,12 +107,12 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
 
 
 async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
-    pods = session.components.plan.instances.pods
+    pods = session.resources.plan.instances.pods
     _, version = await pods.list_pods()
     await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")
     await real.start_server()
-    source = PodSource(pods, SourceOutlet(session.sources.directory, session.components.clock, print, FIXED_PACE))
+    source = PodSource(pods, SourceOutlet(session.sources.directory, session.resources.clock, print, FIXED_PACE))
 
     async def watch_on() -> None:
         async with asyncio.timeout(PATIENCE_S):

@@ -82,7 +82,7 @@ def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str,
         assert (session.view().load_on, session.view().cluster.workload.counted_by) == (True, "client")
         assert await session.operations.toggle_load() == "load off: its records are removed"
         assert (world.raw.committed, session.view().load_on) == ({}, None)
-        assert not await session.components.actor.db.fetch_rows("SELECT 1 FROM check_keys")
+        assert not await session.resources.actor.db.fetch_rows("SELECT 1 FROM check_keys")
 
     play(scene)
 
@@ -205,7 +205,7 @@ def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play
     async def scene(session: Session) -> None:
         assert await needs_own_load(session, build_experiment())
         assert "--raw" in (await start_own_load(session, print)).reason
-        session.components.settings.safety.raw = True
+        session.resources.settings.safety.raw = True
         assert await start_own_load(session, print) is None
         assert not await needs_own_load(session, build_experiment())
 

@@ -31,7 +31,7 @@ def crash(servers: StandIns, name: str, file: str, words: str) -> None:
 
 async def wait_for_marks(session: Session) -> None:
     """Wait until the console knows where the output of each running process begins."""
-    files = session.components.actor.lab.log_files
+    files = session.resources.actor.lab.log_files
     running = lambda: [c for c in session.sources.directory.instances.values() if c.pid]  # noqa: E731
     assert await session.wait_until(
         lambda: all(getattr(files._find_mark(c), "is_confirmed", 0) for c in running()), DEADLINE_S
@@ -50,7 +50,7 @@ async def test_a_panic_is_a_crash_and_the_next_kill_is_not(servers: StandIns) ->
         crash(servers, "tikv0", "tikv.log", SNAPSHOT_PANIC)
         await wait_for_name(session, "crash", "tikv0")
         assert session.diagnosed[0].diagnosis.narrative.startswith(f"tikv0 crashed: {SNAPSHOT_WORDS}.")
-        await session.components.actor.lab.start(f"store@{servers.address['tikv0']}")
+        await session.resources.actor.lab.start(f"store@{servers.address['tikv0']}")
         servers.wait()
         assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].started, DEADLINE_S)
         await inject(session, "kill", "tikv0")

@@ -46,7 +46,7 @@ async def test_a_pause_and_a_stop_are_told_apart(servers: StandIns) -> None:
         await revert(session)
         await inject(session, "stop", "tikv2")
         await wait_for_name(session, "stop", "tikv2")
-        lab = session.components.actor.lab
+        lab = session.resources.actor.lab
         assert "stopping server" in await lab.read_log_tail(f"store@{servers.address['tikv2']}", 1)
         await revert(session)
     assert all(map(is_listening, servers.status.values()))
@@ -56,7 +56,7 @@ async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
         assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
-        session.components.actor.lab.set_allowed(True, "a test")
+        session.resources.actor.lab.set_allowed(True, "a test")
         servers.end()
         servers.renew_id()
         servers.start()

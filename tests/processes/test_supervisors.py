@@ -159,7 +159,7 @@ async def test_a_secret_in_a_command_is_kept_only_while_it_is_needed(servers: St
         return any("hunter2" in file.read_text() for file in files)
 
     async with open_console(f"local://{servers.id}") as session:
-        journal = session.components.actor.registry.journal
+        journal = session.resources.actor.registry.journal
         injection = await inject(session, "kill", "tikv1")
         assert "hunter2" in json.dumps((await journal.get(injection.id)).undo)
         assert not find_secret()

@@ -130,7 +130,7 @@ async def test_a_unit_is_killed_named_and_started_over_one_connection_a_host(hos
         assert hosts.find("tikv1") is None
         await wait_for_name(session, "kill", "tikv1")
         await revert(session)
-        assert "Welcome" in await session.components.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", 5)
+        assert "Welcome" in await session.resources.actor.lab.read_log_tail(f"store@{hosts.address['tikv1']}", 5)
         assert (tmp_path / "sshd.log").read_text().count("Accepted publickey") == len(HOST_ADDRESSES)
 
 

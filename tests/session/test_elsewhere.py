@@ -21,11 +21,11 @@ from console.model.observation import LAB, Observation
 from console.model.session_events import Injected, RevertBegun, SessionEvent
 from console.observe.record import read_record
 from console.platforms.docker.lab import DockerLab
-from console.session.components import SessionResources
 from console.session.detection_timer import DetectionTiming
 from console.session.diagnoser import Diagnoser
 from console.session.flight_recorder import Recording
 from console.session.operations import Operations
+from console.session.resources import SessionResources
 from console.session.sinks import RecordSink, Sinks
 from console.storage import Database
 from console.storage.journal import Journal

@@ -36,7 +36,7 @@ def build_options(tmp_path: Path, **given: object) -> Options:
 async def test_nothing_is_there_and_nothing_was_named(tmp_path: Path) -> None:
     session = await open_session(build_options(tmp_path))
     try:
-        assert session.components.mode is Mode.SIMULATED
+        assert session.resources.mode is Mode.SIMULATED
         assert "no Docker engine runs here" in session.view().why_simulated
         assert any("using a simulated cluster: no Docker engine" in e.text for e in session.timeline.events)
     finally:
@@ -59,8 +59,8 @@ async def test_a_simulation_that_was_asked_for_needs_no_reason(tmp_path: Path) -
 @pytest.mark.parametrize("detached", [False, True])
 async def test_a_command_that_leaves_at_once_keeps_no_record_and_no_tickets(tmp_path: Path, detached: bool) -> None:
     session = await open_session(Options(home=tmp_path / "home", sim=True, detached=detached))
-    components = session.components
-    assert (components.recording is None, components.keeps_history) == (detached, not detached)
+    resources = session.resources
+    assert (resources.recording is None, resources.keeps_history) == (detached, not detached)
     await session.close("over")
 
 
@@ -98,7 +98,7 @@ async def test_a_served_simulation_says_what_it_is(tmp_path: Path) -> None:
     server = SimServer(seed=2)
     try:
         session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))
-        assert (session.components.mode, session.components.embedded) == (Mode.SIMULATED, False)
+        assert (session.resources.mode, session.resources.embedded) == (Mode.SIMULATED, False)
         await session.close("over")
         with pytest.raises(OpenError, match=r"no project 'other'.*there are: tikvlab"):
             await open_session(build_options(tmp_path, address=server.addresses.docker_host, project="other"))

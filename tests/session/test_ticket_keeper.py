@@ -24,7 +24,7 @@ from console.model.view import Mode
 from console.model.vocabulary import FaultWord, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
 from console.session import ticket_keeper
-from console.session.components import SessionResources
+from console.session.resources import SessionResources
 from console.session.ticket_keeper import MIN_HEALTHY_S, TicketKeeper
 from console.session.tickets import Tickets
 from console.storage import Database

@@ -9,7 +9,7 @@ from typing import cast
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.view import Mode
-from console.session.components import SessionResources
+from console.session.resources import SessionResources
 from console.session.watch_diary import WatchDiary
 from console.storage import Database
 from console.storage.diary import ClientMinute, list_answer_times, list_minutes, list_watched_times

@@ -15,8 +15,8 @@ from console.model.consistency import CheckRequest
 from console.model.fault import InjectionRequest
 from console.model.view import View
 from console.observe.record import FlightRecord, read_record
-from console.session.components import SessionResources
 from console.session.flight_recorder import Recording
+from console.session.resources import SessionResources
 from console.sim.physics.kernel.kernel import ClusterSpec
 
 SETTLE_S = 12

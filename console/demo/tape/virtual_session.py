@@ -27,9 +27,9 @@ from console.observe.plan import Plan
 from console.observe.regions import RegionSource
 from console.observe.supervised_source import run_meanwhile
 from console.own_load.config import LoadConfig
-from console.session.components import SessionResources
 from console.session.live import Session
 from console.session.options import SIMULATED_STORES
+from console.session.resources import SessionResources
 from console.session.wiring import build_session
 from console.settings import Settings
 from console.sim.evaluate.simulated_observer import SimObserver
@@ -200,7 +200,7 @@ def _start_load(lab: WorldLab, db: Database, config: LoadConfig) -> RunningClien
 
 def get_world_lab(session: Session) -> WorldLab:
     """Return the lab of a session that `open_virtual_session` has opened."""
-    return cast("WorldLab", cast("Actor", session.components.actor).lab)
+    return cast("WorldLab", cast("Actor", session.resources.actor).lab)
 
 
 async def _play_demo(script: Script, cluster: ClusterSpec, target: str, blind: bool, detect_s: float) -> PlayedDemo:

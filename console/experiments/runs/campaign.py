@@ -59,9 +59,9 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
 
     Secrets in its files are not copied. Raises StorageError.
     """
-    components = session.components
+    resources = session.resources
     began = time.time()
-    assert components.actor is not None, "a campaign needs something to act through"
+    assert resources.actor is not None, "a campaign needs something to act through"
     campaign = StoredCampaign(
         id=create_run_id(began),
         title=planned.title,
@@ -70,9 +70,9 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
         budget=planned.budget,
         stop_on=planned.stop_on,
         options=build_reopen_options(options, session),
-        project=components.project,
-        mode=components.mode.value,
-        lab=components.actor.lab.id,
+        project=resources.project,
+        mode=resources.mode.value,
+        lab=resources.actor.lab.id,
         began_wall=began,
         ended_wall=None,
         state=CampaignState.INTERRUPTED,  # until `CampaignRunner.run` starts it, a moment later
@@ -83,17 +83,17 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
     )
     await campaigns.add_campaign(db, campaign, replace(planned, items=items))
     entry = {"id": campaign.id, "title": campaign.title, "digest": campaign.digest, "budget": asdict(campaign.budget)}
-    await audit.append(db, components.actor.policy.who, "campaign", entry)
+    await audit.append(db, resources.actor.policy.who, "campaign", entry)
     return campaign.id
 
 
 def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
     """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
-    simulated = session.components.embedded
-    instances = session.components.plan.instances
+    simulated = session.resources.embedded
+    instances = session.resources.plan.instances
     return {
         "sim": simulated,
-        "project": None if simulated else session.components.project,
+        "project": None if simulated else session.resources.project,
         "docker_host": instances.address if instances is not None and not simulated else None,
         "seed": options.seed,
         "speed": options.speed,
@@ -164,7 +164,7 @@ class CampaignRunner:
         assert self._run_state is not None
         slo = self._budget.slo
         return calculate_spending(
-            self._run_state, self._began, self.session.now(), slo, self.session.components.clock.speed
+            self._run_state, self._began, self.session.now(), slo, self.session.resources.clock.speed
         )
 
     # -- the run ----------------------------------------------------------------------------------------------------
@@ -226,13 +226,13 @@ class CampaignRunner:
         """Give the cluster time to recover from the run before; the protocol then decides whether it is steady."""
         session = self.session
         await session.wait_until(
-            lambda: session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S / session.components.clock.speed
+            lambda: session.view().level is Level.GREEN, RECOVERY_TIMEOUT_S / session.resources.clock.speed
         )
 
     async def _record_result(self, item: StoredItem, run: Run) -> tuple[CampaignState, str] | None:
         """Store how a run ended. Returns how the campaign ends with it, or None if it goes on."""
-        assert self.session.components.actor is not None
-        halted = self.session.components.actor.disarmed
+        assert self.session.resources.actor is not None
+        halted = self.session.resources.actor.disarmed
         if run.refused in NOT_READY_CODES:
             not_ready = run.refused
         elif halted:

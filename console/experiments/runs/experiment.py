@@ -68,7 +68,7 @@ class SessionContext:
     """The session as an experiment uses it; see `experiments.run_context.RunContext`."""
 
     def __init__(self, session: Session, experiment: Experiment, watched_since: float | None = None) -> None:
-        actor = session.components.actor
+        actor = session.resources.actor
         assert actor is not None, "an experiment needs something to act through"
         self._session = session
         self._actor = actor
@@ -112,7 +112,7 @@ class SessionContext:
         return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        for diagnosed in self._session.components.pipeline.diagnosed:
+        for diagnosed in self._session.resources.pipeline.diagnosed:
             if diagnosed.incident.id == incident:
                 return diagnosed.diagnosis.fault, diagnosed.diagnosis.component, diagnosed.diagnosis.confidence
         return None
@@ -124,7 +124,7 @@ class SessionContext:
         return f"disarmed: {self._actor.disarmed}" if self._was_armed and self._actor.disarmed else ""
 
     async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(max(0.0, seconds) / self._session.components.clock.speed)
+        await asyncio.sleep(max(0.0, seconds) / self._session.resources.clock.speed)
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         # The file's blast radius can narrow what the console allows, but never widen it.
@@ -203,14 +203,14 @@ def find_disarmed_refusal(session: Session, experiment: Experiment) -> Refusal |
 
     A run without injections, such as a dry one, needs no arming.
     """
-    actor = session.components.actor
+    actor = session.resources.actor
     injects = any(step.injects and not is_dry(step.raw, experiment.runtime.dry) for step in experiment.method)
     return Refusal("DISARMED", describe_disarmed(actor.disarmed)) if actor and actor.disarmed and injects else None
 
 
 async def audit_refusal(session: Session, experiment: Experiment, refusal: Refusal) -> None:
     """Write to the audit log that an experiment was refused before its baseline."""
-    if (actor := session.components.actor) is not None:
+    if (actor := session.resources.actor) is not None:
         await actor.record_action("refused", experiment=experiment.title, code=refusal.code, why=refusal.reason)
 
 
@@ -258,11 +258,11 @@ async def run_experiment(
 
 
 def _build_location(session: Session) -> runs_begun.RunLocation:
-    components = session.components
-    assert components.actor is not None, "an experiment needs something to act through"
-    record = str(components.recording.path) if components.recording else ""
+    resources = session.resources
+    assert resources.actor is not None, "an experiment needs something to act through"
+    record = str(resources.recording.path) if resources.recording else ""
     return runs_begun.RunLocation(
-        components.project, components.mode.value, components.actor.lab.id, components.actor.policy.owner, record
+        resources.project, resources.mode.value, resources.actor.lab.id, resources.actor.policy.owner, record
     )
 
 
@@ -314,11 +314,11 @@ async def _run_and_store(
                 await session.own_load.stop()
     else:
         await execution.run()
-    record = session.components.recording
+    record = session.resources.recording
     setting = RunSetting(
         id=folder.name,
-        project=session.components.project,
-        mode=session.components.mode.value,
+        project=session.resources.project,
+        mode=session.resources.mode.value,
         began_wall=began,
         ended_wall=time.time(),
         environments=await context.list_environments(),
@@ -359,7 +359,7 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
 
 
 async def _find_scratch(session: Session) -> ScratchRecord | None:
-    actor = session.components.actor
+    actor = session.resources.actor
     assert actor is not None, "an experiment needs something to act through"
     try:
         return await actor.lab.find_scratch()
@@ -376,18 +376,18 @@ def _name_source(experiment: Experiment) -> str:
 def _build_rerun_command(session: Session, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
     words = ["chaos-console experiment run", shlex.quote(source)]
-    if session.components.embedded:
-        words += ["--sim", *_build_seed_option(session), f"--speed {session.components.clock.speed:g}"]
+    if session.resources.embedded:
+        words += ["--sim", *_build_seed_option(session), f"--speed {session.resources.clock.speed:g}"]
     elif scratch is not None and scratch.is_temporary:
         words.append(format_place(scratch))
     elif scratch is not None:
         words.append("--live")
     else:
-        words += ["--live", f"--project {shlex.quote(session.components.project)}"]
+        words += ["--live", f"--project {shlex.quote(session.resources.project)}"]
     words += list_runtime_options(experiment)
     if experiment.consistency:
         words.append("--consistency")
-        if session.components.settings.safety.raw:
+        if session.resources.settings.safety.raw:
             words.append("--raw")
     if experiment.max_targets > 1:
         words.append(f"--limit {experiment.max_targets}")
@@ -413,12 +413,12 @@ def list_runtime_options(experiment: Experiment) -> list[str]:
 
 
 def _build_seed_option(session: Session) -> list[str]:
-    actor = session.components.actor
+    actor = session.resources.actor
     return [f"--seed {actor.policy.seed}"] if actor is not None and actor.policy.seed is not None else []
 
 
 def _describe_conditions(session: Session) -> str:
-    speed = session.components.clock.speed
+    speed = session.resources.clock.speed
     hurried = (
         f", {speed:g} times as fast as real time: this machine's own delays count {speed:g}-fold" if speed > 1 else ""
     )

@@ -114,7 +114,7 @@ class Exploration:
     def __init__(
         self, plan: ExplorationPlan, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]
     ) -> None:
-        actor = session.components.actor
+        actor = session.resources.actor
         assert actor is not None, "an exploration needs something to act through"
         self._plan = plan
         self._session = session
@@ -205,7 +205,7 @@ class Exploration:
             incidents = self._session.view().incidents
             if all(each.ended is not None or each.components == (CHECKED_COMPONENT,) for each in incidents):
                 return
-            await asyncio.sleep(1 / self._session.components.clock.speed)
+            await asyncio.sleep(1 / self._session.resources.clock.speed)
 
     async def _run_schedule(self, name: str, schedule: Schedule, budget: Budget) -> Run:
         session = self._session
@@ -222,7 +222,7 @@ class Exploration:
             raise _StoppedError(reason)
         self._tell(name, describe_schedule(schedule))
         states: list[RunState] = []
-        db = session.components.database
+        db = session.resources.database
         run = await run_experiment(
             session, experiment, self._home, db, self._tell, run_id, states.append, self._watched_since
         )
@@ -230,7 +230,7 @@ class Exploration:
             self._watched_since = run.marks[-1].t
         await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
         since = self._began + result.spent.time_s
-        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, session.components.clock.speed)
+        result.spent += calculate_spending(states[0], since, session.now(), budget.slo, session.resources.clock.speed)
         self._tell_run(run)
         return run
 

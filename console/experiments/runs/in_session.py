@@ -73,8 +73,8 @@ def install_experiments(session: Session, home: Path, send_report: ReportSender 
     Args:
         home: The data folder.
     """
-    if session.components.db is not None:
-        session.components.experiments = LibraryExperiments(session, home, session.components.db, send_report)
+    if session.resources.db is not None:
+        session.resources.experiments = LibraryExperiments(session, home, session.resources.db, send_report)
 
 
 class LibraryExperiments:
@@ -100,13 +100,13 @@ class LibraryExperiments:
         from .experiment import audit_refusal, find_disarmed_refusal
 
         experiment = next((e for e in _load_library() if e.name == name), None)
-        actor = self._session.components.actor
+        actor = self._session.resources.actor
         if experiment is None:
             return f"no experiment {clean_line(name, 60)}"
         if self.run is not None and self.run.running:
             return f"{self.run.name} is still running"
         if actor is None:
-            return self._session.components.no_actor_reason
+            return self._session.resources.no_actor_reason
         if actor.policy.read_only:
             return f"this console is read-only: {actor.policy.read_only}"
         if (refusal := find_disarmed_refusal(self._session, experiment)) is not None:
@@ -124,7 +124,7 @@ class LibraryExperiments:
 
         from .verification import check_cluster
 
-        actor = self._session.components.actor
+        actor = self._session.resources.actor
         if actor is None or self.run is None or not self.run.awaits_confirmation:
             return "there is no rollback to confirm"
         checks = check_cluster(self._session.view().cluster)

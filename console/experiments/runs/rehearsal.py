@@ -43,7 +43,7 @@ class Rehearsal:
         self._experiment = experiment
         self._db = db
         self._tell = tell
-        actor = session.components.actor
+        actor = session.resources.actor
         assert actor is not None, "a rehearsal needs something to act through"
         self._actor = actor
         self._lab = actor.lab
@@ -155,7 +155,7 @@ class Rehearsal:
         return _replace_fields(planned, targets=targets, outcome=outcome, message=why)
 
     async def _sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds / self._session.components.clock.speed)
+        await asyncio.sleep(seconds / self._session.resources.clock.speed)
 
 
 def _replace_fields(planned: RehearsedStep, **changes: Any) -> RehearsedStep:

@@ -18,7 +18,7 @@ NO_LOAD = "NO_LOAD"
 
 async def needs_own_load(session: Session, experiment: Experiment) -> bool:
     """Return whether a run needs the console's own load: it has a fault of clients, or nothing else is served."""
-    actor = session.components.actor
+    actor = session.resources.actor
     if actor is None or not experiment.breaks or experiment.runtime.dry:
         return False
     await session.wait_until(lambda: bool(session.view().cluster.instances), MAX_WARM_UP_S)

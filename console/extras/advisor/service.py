@@ -19,12 +19,12 @@ from console.storage import Database
 from .advisor import Conversations
 
 if TYPE_CHECKING:
-    from console.session.components import SessionResources
+    from console.session.resources import SessionResources
 
 
 def build_advisor(
     visible_session: SessionApi,
-    components: SessionResources,
+    resources: SessionResources,
     look: Looker,
     *,
     lab: str,
@@ -45,9 +45,9 @@ def build_advisor(
 
     def get_view() -> View:
         view = visible_session.view()
-        if not from_shell or components.actor is None:
+        if not from_shell or resources.actor is None:
             return view
-        reason = "`read_only` under `[safety]` in the settings says so." if components.settings.safety.read_only else ""
+        reason = "`read_only` under `[safety]` in the settings says so." if resources.settings.safety.read_only else ""
         return replace(view, read_only=bool(reason), read_only_reason=reason)
 
     lookups = (visible_session.lookups.tickets, visible_session.lookups.reports, visible_session.lookups.search)
@@ -56,15 +56,15 @@ def build_advisor(
         *lookups,
         has_secret=secret,
         in_drill=exam,
-        db=components.db,
+        db=resources.db,
         lab=lab,
         read_details=visible_session.inspect_component,
-        invitation=components.settings.discord.invitation_url,
+        invitation=resources.settings.discord.invitation_url,
         document_folder=None if remote or exam else get_state_dir(),
     )
-    audit = components.actor.record_action if components.actor is not None else None
-    conversations = Conversations(None if remote else components.db, lab)
-    return Advisor(ground, components.settings, conversations, look, audit, remote=remote)
+    audit = resources.actor.record_action if resources.actor is not None else None
+    conversations = Conversations(None if remote else resources.db, lab)
+    return Advisor(ground, resources.settings, conversations, look, audit, remote=remote)
 
 
 def build_record_advisor(record_session: SessionApi) -> Advisor:

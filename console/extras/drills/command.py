@@ -66,8 +66,8 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
         from console.extras.drills.lesson import Lesson
 
         session = await start_session(options)
-        if session.components.recording is not None:
-            records.append(str(session.components.recording.path))
+        if session.resources.recording is not None:
+            records.append(str(session.resources.recording.path))
         for line in address.format_client_lines():
             session.tell(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
         if session.live is not None and session.view().disarmed:  # by the kill switch in an earlier drill
@@ -75,7 +75,7 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
 
         def record_result(score: Score, answer: DrillAnswer) -> None:
             results.append(f"{chosen.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
-            session.start_task("drill kept", _save_attempt(session.components.database, chosen, seed, score, answer))
+            session.start_task("drill kept", _save_attempt(session.resources.database, chosen, seed, score, answer))
 
         tools = tuple(address.format_client_lines())
         lesson = Lesson(session, HiddenEvents(chosen, seed, server.call), record_result, tools=tools)

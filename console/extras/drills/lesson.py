@@ -266,7 +266,7 @@ class Lesson:
         return f"{repair} {component} …"
 
     async def _repair(self, repair: str, component: str) -> None:
-        actor = self._session.components.actor
+        actor = self._session.resources.actor
         if actor is None:
             return
         try:

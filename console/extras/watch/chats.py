@@ -102,10 +102,10 @@ def build_chat_context(
         from console.reports.kept_figures import load_period_figures
 
         until = time.time()
-        db = session.components.db
+        db = session.resources.db
         if db is None:
             return "There are no figures with --pd, because it uses no database."
-        rows = (await load_period_figures(db, until - WEEK_S, until, session.components.mode.value)).kpis
+        rows = (await load_period_figures(db, until - WEEK_S, until, session.resources.mode.value)).kpis
         width = max(len(k.name) for k in rows)
         return "\n".join(f"{k.result.value:<7}  {k.name:<{width}}  {k.value_text or '-'}" for k in rows)
 
@@ -118,10 +118,10 @@ def build_chat_context(
             LOG.error("the audit log could not be written: %s", error)
 
     async def store_answer_time(seconds: float) -> None:
-        if (db := session.components.db) is not None:
+        if (db := session.resources.db) is not None:
             answer = AnswerTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
             try:
-                await record_answer_time(db, session.components.mode.value, answer)
+                await record_answer_time(db, session.resources.mode.value, answer)
             except StorageError as error:
                 LOG.warning("the time of an answer could not be written: %s", error)
 

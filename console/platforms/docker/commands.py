@@ -167,7 +167,7 @@ async def _explain_client(session: Session) -> str:
     """Return the client's last line, and the way to another build of it."""
     client = next(c for c in session.view().cluster.instances.values() if c.role is Role.LOAD)
     lines: list[str] = []
-    if (containers := session.components.plan.instances) is not None:
+    if (containers := session.resources.plan.instances) is not None:
         with contextlib.suppress(PlatformError):
             lines = (await containers.read_log_tail(client.id, 50)).strip().splitlines()
     last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "nothing")

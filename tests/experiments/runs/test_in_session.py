@@ -207,7 +207,7 @@ def test_a_session_without_a_database_has_none() -> None:
     for db in (None, cast(Database, object())):
         session = SimpleNamespace(components=SimpleNamespace(db=db, experiments=None))
         install_experiments(cast(Session, session), HOME_FOLDER)
-        assert (session.components.experiments is None) is (db is None)
+        assert (session.resources.experiments is None) is (db is None)
 
 
 async def test_the_report_is_sent_and_the_timeline_says_so(execution: Execution) -> None:

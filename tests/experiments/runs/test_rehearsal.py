@@ -42,8 +42,8 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
     try:
         await session.start()
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
-        assert session.components.actor is not None
-        session.components.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
+        assert session.resources.actor is not None
+        session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
         rehearsal = Rehearsal(session, build_experiment(), db, lambda what, said: told.append((what, said)))
         for _ in range(4):  # on a busy machine the guard may refuse because monitoring is stale
             await session.wait_until(lambda: is_calm(session), 60)
@@ -56,7 +56,7 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         await _check_complete(rehearsal, told)
         await _check_not_idempotent(session, rehearsal, monkeypatch)
         assert [r.action for r in await audit.read_rows(db)].count("rehearse") >= 2
-        assert not session.components.actor.live
+        assert not session.resources.actor.live
     finally:
         await db.close()
         await session.close("the test is over")

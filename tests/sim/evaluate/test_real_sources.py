@@ -83,6 +83,6 @@ async def test_the_copy_emits_what_the_real_sources_emit(tmp_path: Path, fault: 
             )
         finally:
             await session.close("over")
-    real = list(read_record(session.components.recording.path).observations)
+    real = list(read_record(session.resources.recording.path).observations)
     assert list_shapes(copied) == list_shapes(real)
     assert evaluate(copied) == evaluate(real) == (reach, {fault})
