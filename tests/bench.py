@@ -101,9 +101,9 @@ def _run_cluster(env: dict[str, str]) -> Iterator[list[str]]:
     command = [sys.executable, "-m", "console", "sim", "--seed", SEED]
     with subprocess.Popen(command, env={**os.environ, **env}, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        told = dict(process.stdout.readline().strip().split("=", 1) for _ in range(10))
+        reported = dict(process.stdout.readline().strip().split("=", 1) for _ in range(10))
         try:
-            yield ["--docker-host", told["DOCKER_HOST"], "--project", told["PROJECT"]]
+            yield ["--docker-host", reported["DOCKER_HOST"], "--project", reported["PROJECT"]]
         finally:
             process.terminate()
 

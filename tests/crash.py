@@ -54,7 +54,7 @@ def draw_crash(seed: int, number: int) -> tuple[Case, str]:
 async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, ...]) -> None:
     """Run one crash and revert it. Raises AssertionError where the cluster is not as it was."""
     shell = Shell(bed, home)
-    told = await bed.read_pd_state() if KINDS[case[0]].spec.family == "control plane" else None
+    reported = await bed.read_pd_state() if KINDS[case[0]].spec.family == "control plane" else None
     try:
         await crash_console(bed, shell, case, watched=way == "watchdog")
         if way == "console":
@@ -68,7 +68,7 @@ async def run_crash(bed: Bed, home: Path, case: Case, way: str, was: tuple[Any, 
             assert [*done.failed, *done.unreachable, *done.write_errors] == []
         if way != "watchdog" or case[2] != "intent":  # before that step there is no watchdog, and no fault either
             await wait_until_reverted(bed, shell)
-        await _wait_until_reverted(bed, case[0], (was[0], told, was[1]))
+        await _wait_until_reverted(bed, case[0], (was[0], reported, was[1]))
     finally:
         kill_watchdog(shell.database)
 

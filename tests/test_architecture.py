@@ -59,12 +59,14 @@ def test_every_file_that_is_named_exists(document: str) -> None:
 def test_every_package_is_in_the_table_in_its_order() -> None:
     packages = {p.stem for p in (ROOT / "console").iterdir() if p.suffix == ".py" or (p / "__init__.py").is_file()}
     packages -= {"__init__", "__main__"}
-    told = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
-    assert not packages - set(told), f"{ARCHITECTURE} does not tell of {sorted(packages - set(told))}"
-    assert not set(told) - packages, f"{ARCHITECTURE} tells of what is gone: {sorted(set(told) - packages)}"
-    assert len(told) == len(set(told))
+    reported = [m["package"] for m in _PACKAGE.finditer((ROOT / ARCHITECTURE).read_text(encoding="utf-8"))]
+    assert not packages - set(reported), f"{ARCHITECTURE} does not tell of {sorted(packages - set(reported))}"
+    assert not set(reported) - packages, f"{ARCHITECTURE} tells of what is gone: {sorted(set(reported) - packages)}"
+    assert len(reported) == len(set(reported))
     depth = {package: number for number, layer in enumerate(read_layers()) for package in layer}
-    assert told == sorted(told, key=depth.__getitem__), f"{ARCHITECTURE}: from the top down, as in pyproject.toml"
+    assert reported == sorted(reported, key=depth.__getitem__), (
+        f"{ARCHITECTURE}: from the top down, as in pyproject.toml"
+    )
 
 
 def read_layers() -> list[list[str]]:
@@ -80,8 +82,8 @@ def test_the_order_is_told_as_it_is_enforced() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
     found = _ORDER.search(text)
     assert found is not None
-    told = [[package.strip() for package in layer.split("|")] for layer in found[0].replace("`", "").split("/")]
-    assert told == read_layers()
+    reported = [[package.strip() for package in layer.split("|")] for layer in found[0].replace("`", "").split("/")]
+    assert reported == read_layers()
 
 
 def test_what_is_not_there_is_named() -> None:

@@ -134,7 +134,7 @@ def test_who_answers_for_another_says_what_would_tell_them_apart(kind: str) -> N
     assert same.word in DIAGNOSIS_WORDS
     assert kind not in DIAGNOSIS_WORDS
     assert same.because
-    assert same.told_apart
+    assert same.distinction
     assert format_answer_word(kind) == f" (shows as {same.word})"
 
 

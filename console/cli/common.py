@@ -393,13 +393,13 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
 
 async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_S) -> None:
     """Wait until PD has told its configuration and its checks of regions, and every incident is certain or over."""
-    told_at: list[float] = []  # when PD had told all
+    complete_at: list[float] = []  # when PD had told all
 
     def is_evaluated() -> bool:
         view = session.view()
-        if not told_at and view.cluster.regions.total is not None and LAST_CONFIG in view.cluster.config:
-            told_at.append(view.now)
-        is_seen = bool(told_at) and view.now - told_at[0] >= DETECTION_S
+        if not complete_at and view.cluster.regions.total is not None and LAST_CONFIG in view.cluster.config:
+            complete_at.append(view.now)
+        is_seen = bool(complete_at) and view.now - complete_at[0] >= DETECTION_S
         return is_seen and all(i.sure or i.ended is not None for i in view.incidents)
 
     await session.wait_until(is_evaluated, timeout_s)

@@ -119,7 +119,7 @@ def _show_prompt(app: ConsoleApp, text: str) -> None:
         app.show_notice(f"login: {' '.join(lines)}", "warn", keep=app.session is None)
     if isinstance(app.session, Session):
         for line in lines:
-            app.session.tell(Noted(app.view.now, "login", line, "warn"))
+            app.session.emit(Noted(app.view.now, "login", line, "warn"))
 
 
 def _spawn_revert() -> None:

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 BASELINE_TIMEOUT_S = 30.0  # a client may print a line every ten seconds, and a rate needs two lines
 RATES_TIMEOUT_S = 8.0
 DURATION_PREFIX = "duration="  # `:inject` takes it before the time
-REVERT_TOLD_S = 2.0  # an injection has ended a moment before its result is known; some end without one
+REVERT_RESULT_S = 2.0  # an injection has ended a moment before its result is known; some end without one
 _USAGE_REFUSALS = ("UNKNOWN_KIND", "BAD_PARAMETER", "BAD_DURATION", "BAD_SELECTOR", "BAD_ABORT", "NO_TARGET")
 
 
@@ -355,7 +355,7 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
         return not session.resources.actor or not {i.id for i in session.resources.actor.live} & set(ids)
 
-    def is_revert_told() -> bool:
+    def has_revert_result() -> bool:
         is_over()
         return any(event.source == "revert" and event.t >= began for event in session.timeline.events)
 
@@ -367,7 +367,9 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
             await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), BASELINE_TIMEOUT_S)
         ids = [i.id for i in _require_injected(await session.operations.inject(request))]
         await session.wait_until(is_over, max(i.expires_wall - i.began_wall for i in session.view().injections) + 90)
-        await session.wait_until(is_revert_told, REVERT_TOLD_S)  # log and sinks get it too, before the session ends
+        await session.wait_until(
+            has_revert_result, REVERT_RESULT_S
+        )  # log and sinks get it too, before the session ends
     except asyncio.CancelledError:
         _print_reverts(await _end_watch(session, "the watch was interrupted"))
         raise

@@ -204,8 +204,8 @@ def _find_end(cluster: Cluster, instance: Instance, noticed: float) -> float:
     """Return the time of an instance's latest end up to `noticed`."""
     ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed]
     if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed:
-        is_told = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
-        if not is_told:  # no event tells of an end before the session
+        is_reported = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
+        if not is_reported:  # no event tells of an end before the session
             ends.append(instance.since)
     return max(ends, default=noticed)
 

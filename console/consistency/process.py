@@ -37,20 +37,20 @@ _log = logging.getLogger("chaos-console.recorder")
 
 
 class CheckProcess:
-    """One check, from its start to the removal of its keys. `tell` receives its state every second."""
+    """One check, from its start to the removal of its keys. `emit` receives its state every second."""
 
     def __init__(
         self,
         config: CheckConfig,
         lab: Lab,
         db: Database,
-        tell: Callable[[CheckState], None] = write_state,
+        emit: Callable[[CheckState], None] = write_state,
         client: RawClient | None = None,
         oracle_clients: OracleClients | None = None,
     ) -> None:
         self._config = config
         self._db = db
-        self._tell = tell
+        self._emit = emit
         self._keys = KeySpace(config, lab, db, client)
         oracle_clients = oracle_clients or self._create_oracle_clients(lab)
         oracle_clients.raw.bind(self._keys.cluster)
@@ -242,7 +242,7 @@ class CheckProcess:
                 ticks=(recorder.take_tick(),),
             )
         self._state = state
-        self._tell(state)
+        self._emit(state)
 
 
 if __name__ == "__main__":

@@ -117,11 +117,11 @@ async def play_and_store(
 
     Returns its exit code and the run, which is None where it cannot be stored.
     """
-    told = _begin_run(script, options.target)
+    demo_run = _begin_run(script, options.target)
     run = None
 
     def add_line(chapter: Chapter, line: str) -> None:
-        told.add_line(session.now(), chapter.title, line or chapter.caption)
+        demo_run.add_line(session.now(), chapter.title, line or chapter.caption)
         options.print_line(chapter, line)
 
     await start_stopped_lab(session)
@@ -132,7 +132,7 @@ async def play_and_store(
     finally:
         if session.resources.db is not None:
             try:
-                run = await store_demo_run(session.resources.db, session, home, told, play.summarize_end(code))
+                run = await store_demo_run(session.resources.db, session, home, demo_run, play.summarize_end(code))
             except (StorageError, OSError) as error:
                 report_unsaved(error)
     return code, run
@@ -140,11 +140,11 @@ async def play_and_store(
 
 async def store_simulated_demo(played: PlayedDemo, script: Script, home: Path) -> Run:
     """Store a demo that was played without waiting. Raises StorageError and OSError."""
-    told = _begin_run(script, played.demo.target)
+    demo_run = _begin_run(script, played.demo.target)
     for t, chapter, line in played.lines:
-        told.add_line(t, chapter.title, line or chapter.caption)
+        demo_run.add_line(t, chapter.title, line or chapter.caption)
     async with open_database(home, repair=True) as db:
-        return await store_demo_run(db, played.session, home, told, played.demo.summarize_end(played.code))
+        return await store_demo_run(db, played.session, home, demo_run, played.demo.summarize_end(played.code))
 
 
 def _begin_run(script: Script, target: str) -> DemoRun:

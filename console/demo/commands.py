@@ -84,7 +84,7 @@ def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str,
     from .tape.recording import record_replay
 
     form = build_tape_format(path, size, version, theme)
-    write_tape(path, lambda told: record_replay(path, record, form, progress=told, **how))
+    write_tape(path, lambda progress: record_replay(path, record, form, progress=progress, **how))
 
 
 def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:

@@ -472,5 +472,5 @@ class GuidedDemo:
 
     def _note_deviation(self, text: str) -> None:
         self.deviations.append(text)
-        self._session.tell(Noted(self._session.now(), "demo", text, "warn"))
+        self._session.emit(Noted(self._session.now(), "demo", text, "warn"))
         self._stage.print_line(text)

@@ -34,7 +34,7 @@ MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name
 MAX_NAMED = 3  # components in a sentence
 MAX_REASONS = 2  # sentences on how the console knows
 # Sentences of their own tell these.
-_TOLD_APART = (
+_DESCRIBED_APART = (
     *(*CLIENT_SYMPTOMS, Symptom.LEADERS_LEFT, Symptom.DISCONNECTED, Symptom.LEADER_LOST, Symptom.LEADER_MOVED),
     *(Symptom.CLOSED, Symptom.STOPPING, Symptom.READS_SLOW),
 )
@@ -112,14 +112,14 @@ def diagnose(
     if best.confidence < MIN_CERTAIN_CONFIDENCE and fault != FaultWord.UNKNOWN:
         headline = "Most likely " + (headline if signature.during.startswith(("{", "PD")) else _lower_first(headline))
     stats = build_client_stats(cluster, incident.began, incident.ended)
-    clients = FELT_ELSEWHERE if is_felt_elsewhere else _tell_clients(incident, stats, cluster.t)
+    clients = FELT_ELSEWHERE if is_felt_elsewhere else _describe_clients(incident, stats, cluster.t)
     sentences = (
         headline,
-        *_tell_reasons(best, names, incident, cluster.traits.noun, signature.during),
+        *_describe_reasons(best, names, incident, cluster.traits.noun, signature.during),
         # The speed of clients says nothing about wrong data.
         "" if fault == FaultWord.INCONSISTENCY else clients,
-        *_tell_response(best, names, incident, cluster),
-        _tell_rivals(best, rivals if fault == best.fault else hypotheses),
+        *_describe_response(best, names, incident, cluster),
+        _describe_rivals(best, rivals if fault == best.fault else hypotheses),
     )
     repair = (
         load_signatures()[rivals[0].fault].adapt_to((), cluster.traits) if fault == FaultWord.QUORUM_LOSS else signature
@@ -202,7 +202,9 @@ def _lower_first(text: str) -> str:
     return text[:1].lower() + text[1:]
 
 
-def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str) -> Iterator[str]:
+def _describe_reasons(
+    best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str
+) -> Iterator[str]:
     """Yield how we know: the strongest findings, one of each signal; of several components one each.
 
     Args:
@@ -214,7 +216,7 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
         findings = [
             f
             for f in list_findings(incident, name)
-            if f.symptom not in _TOLD_APART
+            if f.symptom not in _DESCRIBED_APART
             and not (f.symptom is Symptom.CRASHED and name == names[0] and "{crash_log}" in headline)
             and not (is_silent_end(f) and SILENT_END in headline)
             and (f.fault or (f.alone and incident.facts) or signature.weights.get(f.symptom, f.alone) > 0)
@@ -227,10 +229,10 @@ def _tell_reasons(best: Hypothesis, names: list[str], incident: Incident, noun: 
             strongest.setdefault(finding.symptom if finding.fault else SYMPTOMS[finding.symptom].signal, finding)
         for finding in list(strongest.values())[: MAX_REASONS if len(names) == 1 else 1]:
             is_named = names == [finding.component] and "{c}" in signature.during
-            yield _tell_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
+            yield _describe_finding(finding, incident, noun, is_named=is_named, is_recurring=is_recurring)
 
 
-def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool, is_recurring: bool) -> str:
+def _describe_finding(finding: Finding, incident: Incident, noun: str, *, is_named: bool, is_recurring: bool) -> str:
     is_counted = finding.times > 1 and finding.symptom in _COUNTED_SYMPTOMS
     is_momentary = is_recurring and not finding.fault
     is_past = is_counted or is_momentary or not finding.active or incident.cause_ended is not None
@@ -240,7 +242,7 @@ def _tell_finding(finding: Finding, incident: Incident, noun: str, *, is_named: 
     return f"{text if starts_with_name else text[:1].upper() + text[1:]}.{count}"
 
 
-def _tell_clients(incident: Incident, stats: ClientStats, now: float) -> str:
+def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str:
     """Return what the clients feel now and felt at worst, as far as that was measured."""
     if any(f.symptom is Symptom.NO_LINES or f.fault is FaultWord.CLIENT_PAUSED for f in incident.findings):
         return "The throughput of that time is unknown." if incident.cause_ended else "The throughput is unknown."
@@ -250,15 +252,15 @@ def _tell_clients(incident: Incident, stats: ClientStats, now: float) -> str:
     return describe_client_stats(stats, is_open=is_open)
 
 
-def _tell_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
+def _describe_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
     """Yield what the cluster does about it, and how far it has recovered."""
     role = find_role(cluster, names[0])
     lasts = incident.cause_ended is None
     found = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
     if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
-        yield from _tell_store_response(names[0], found, cluster, lasts=lasts)
+        yield from _describe_store_response(names[0], found, cluster, lasts=lasts)
     elif len(names) == 1 and names[0] in cluster.members:
-        yield _tell_pd_response(names[0], found, incident, cluster)
+        yield _describe_pd_response(names[0], found, incident, cluster)
     if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
         yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
     if before := incident.restarted_before:
@@ -270,7 +272,7 @@ def _tell_response(best: Hypothesis, names: list[str], incident: Incident, clust
         yield f"The recovery took another {format_duration(incident.ended - incident.cause_ended)}."
 
 
-def _tell_store_response(
+def _describe_store_response(
     name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool
 ) -> Iterator[str]:
     pd = cluster.stores[name].pd
@@ -283,7 +285,7 @@ def _tell_store_response(
         yield f"PD calls it {pd.state}."
 
 
-def _tell_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
+def _describe_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
     """Return the part that a member had in PD when the incident began, and who leads since."""
     lost = found.get(Symptom.LEADER_LOST)
     moved = found.get(Symptom.LEADER_MOVED)
@@ -312,7 +314,7 @@ def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
     return cluster.previous_leader == name and incident.began - MOMENT_S <= cluster.leader_since <= until
 
 
-def _tell_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
+def _describe_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
     """Return a sentence with the other faults that are plausible; empty if there are none."""
     if best.fault == FaultWord.QUORUM_LOSS or "," in best.component:
         return ""

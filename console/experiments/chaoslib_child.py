@@ -108,11 +108,11 @@ class OpenedExperiment:
             self.journal["steady_states"]["during"].append(state)
         else:
             self.journal["steady_states"][when or "before"] = state
-        told = [
+        reported = [
             self._build_result(run, self._resolve_reference(probe))
             for run, probe in zip(state["probes"], probes, strict=False)
         ]
-        return {"steady_state_met": state["steady_state_met"], "probes": told}
+        return {"steady_state_met": state["steady_state_met"], "probes": reported}
 
     def apply_controls(self, level: str, scope: str, path: str, state: Any) -> dict[str, Any]:
         """Apply the controls of one level, before or after it."""

@@ -227,14 +227,14 @@ def draft_experiment(text: str) -> ExperimentDraft:
     task_text = task[1] if task else ""
     title = prompt.title or task_text[:1].upper() + task_text[1:]
     title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
-    told = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
+    stated = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
     outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
     unused = list(prompt.list_unused())
     if outputs:
         unused.append(f"Expected output: {'; '.join(outputs)}")
     data = {
         "title": clean_line(title, 200) or FILL_IN,
-        "description": "\n".join(clean_line(part, 2000) for part in (*told, *unused) if part) or FILL_IN,
+        "description": "\n".join(clean_line(part, 2000) for part in (*stated, *unused) if part) or FILL_IN,
         "configuration": {},
         "method": [build_action(f"{kind or 'inject'}-it", "inject", arguments)],
         "rollbacks": [build_action("put-everything-back", "revert_all")],

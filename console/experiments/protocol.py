@@ -37,14 +37,14 @@ SampleListener = Callable[[RunState], None]
 
 
 class Execution:
-    """One run of an experiment. `tell(what, message)` is called at every step, `seen(state)` at every sample."""
+    """One run of an experiment. `emit(what, message)` is called at every step, `seen(state)` at every sample."""
 
     def __init__(
-        self, experiment: Experiment, context: RunContext, tell: StepListener, seen: SampleListener | None = None
+        self, experiment: Experiment, context: RunContext, emit: StepListener, seen: SampleListener | None = None
     ) -> None:
         self.state = RunState(experiment)
         self._context = context
-        self._tell = tell
+        self._emit = emit
         self._seen = seen
         self._watches: dict[str, abort_conditions.AbortWatch] = {}  # by phase
         self._stop = asyncio.Event()
@@ -143,7 +143,7 @@ class Execution:
 
     def _add_mark(self, what: str, detail: str = "") -> None:
         self.state.marks.append(RunMark(self._context.now(), what, detail))
-        self._tell(what, detail)
+        self._emit(what, detail)
 
     # -- samples ----------------------------------------------------------------------------------------------------
 
@@ -255,15 +255,15 @@ class Execution:
         samples = self.state.samples
         length = len(samples) - first
         deadline = self._context.now() + MAX_SETTLING_S
-        has_told = False
+        has_reported = False
         while self._context.now() < deadline and not self._context.find_halt_reason():
             window = samples[first:]
             reason = describe_catch_up(window, self._context.cluster().workload) or describe_drift(window)
             if reason is None:
                 break
-            if not has_told:
+            if not has_reported:
                 self._add_mark("settling", f"{reason}; the baseline waits for a steady rate")
-                has_told = True
+                has_reported = True
             await self._context.sleep(POLL_S)
             first = len(samples) - length
         return first

@@ -102,8 +102,8 @@ class Substitution:
         from chaoslib import substitute
 
         declared = read_mapping(self._data.get("configuration"))
-        told = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared.get(k))}
-        return str(substitute(value, told, {}))
+        public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared.get(k))}
+        return str(substitute(value, public, {}))
 
     @cached_property
     def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:

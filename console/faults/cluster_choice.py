@@ -51,7 +51,7 @@ async def _ask_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[Lis
         named = {book.find_component(url) for url in _list_client_urls(answer.body)}
         # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
         silent = {name for name in named if name and not ids.get(name)}
-        answering = {name for name, told_id in ids.items() if told_id == cluster_id}
+        answering = {name for name, reported_id in ids.items() if reported_id == cluster_id}
         members = tuple(c for c in instances if c.role is Role.PD and c.service in answering | silent)
         stores = await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
         own = {member.service for member in members}

@@ -164,7 +164,7 @@ def build_client_stats(cluster: Cluster, began: float, ended: float | None) -> C
     return ClientStats(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
 
 
-def find_telling_round(cluster: Cluster) -> ReadRound | None:
+def find_shown_round(cluster: Cluster) -> ReadRound | None:
     """Return the present round of the console's own reads, unless a client tells its own count."""
     load = cluster.workload
     is_client_counting = bool(load.intervals) and not load.by_stores and not load.finished

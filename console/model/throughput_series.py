@@ -17,7 +17,7 @@ from .client_stats import (
     Stall,
     find_outages,
     find_read_outages,
-    find_telling_round,
+    find_shown_round,
     measure_load_stall,
     measure_read_stall,
 )
@@ -50,7 +50,7 @@ class ThroughputSeries:
 
 def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> ThroughputSeries:
     """Return the throughput over time. The servers' counters cannot tell a loss, so their series has none."""
-    if find_telling_round(cluster) is not None:
+    if find_shown_round(cluster) is not None:
         return _build_read_series(cluster.reads.rounds)
     intervals = cluster.workload.intervals
     times_in_trouble = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]

@@ -182,7 +182,7 @@ class SameAs:
 
     word: FaultWord  # the correct diagnosis
     because: str  # the reason
-    told_apart: str  # how a human can distinguish them
+    distinction: str  # how a human can distinguish them
     unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
 
 

@@ -57,7 +57,7 @@ class CrashLogSource:
         for ended in self._ends.take_new(self._instances):
             self._pending += 1
             self._is_idle.clear()
-            self._tasks.start(f"{ended.id} {ended.started_at}", self._tell_words(obs.src, ended))
+            self._tasks.start(f"{ended.id} {ended.started_at}", self._emit_crash_log(obs.src, ended))
 
     async def wait_until_read(self) -> None:
         """Wait until the output of every process that has ended so far was read."""
@@ -69,7 +69,7 @@ class CrashLogSource:
         """Stop reading."""
         await self._tasks.close()
 
-    async def _tell_words(self, source: str, ended: InstanceFacts) -> None:
+    async def _emit_crash_log(self, source: str, ended: InstanceFacts) -> None:
         noticed = self._clock.now()
         try:
             async with self._gate, asyncio.timeout(READ_DEADLINE_S):

@@ -37,7 +37,7 @@ class OwnLoadProcess:
     """One load, from its start to the removal of its records.
 
     Args:
-        tell: receives its state every second.
+        emit: receives its state every second.
         client: replaces the client of the stores.
         start_second: starts a second client. That is another process, so that its work is in no latency of this one.
     """
@@ -47,13 +47,13 @@ class OwnLoadProcess:
         config: LoadConfig,
         lab: Lab,
         db: Database,
-        tell: Callable[[OwnLoadState], None] = write_state,
+        emit: Callable[[OwnLoadState], None] = write_state,
         client: RawClient | None = None,
         start_second: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process,
     ) -> None:
         self._config = config
         self._db = db
-        self._tell = tell
+        self._emit = emit
         self._start_second = start_second
         self._keys = KeySpace(config, lab, db, client)
         self._traffic = Traffic(self._keys.client, config, lambda: read_loop_time() * config.speed)
@@ -185,7 +185,7 @@ class OwnLoadProcess:
         self._state = replace(self._state, phase=phase, tick=tick, number=self._state.number + 1)
         if not self._config.is_second:
             self._write_heartbeat()
-        self._tell(self._state)
+        self._emit(self._state)
 
     def _write_heartbeat(self) -> None:
         with contextlib.suppress(OSError):  # On a full disk the load goes on, and a fault on it is refused.

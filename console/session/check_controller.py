@@ -45,10 +45,10 @@ class CheckController:
     The state of the check is `Cluster.consistency`.
     """
 
-    def __init__(self, resources: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+    def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
         self._resources = resources
         self._feed = feed
-        self._tell = tell
+        self._emit = emit
         self._process: RunningClient[CheckState] | None = None
         self._following: asyncio.Task[None] | None = None
         self._has_begun = asyncio.Event()
@@ -134,23 +134,23 @@ class CheckController:
 
     async def remove_abandoned_keys(self) -> None:
         """Remove the keys of checks and loads whose process has died."""
-        await remove_dead_keys(self._resources, self._tell)
+        await remove_dead_keys(self._resources, self._emit)
 
     def _pass_on(self, state: CheckState) -> None:
         now = self._resources.clock.now()
         before = self.state
         self._feed(Observation(now, CHECK, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.phase is CheckPhase.RECORDING and not self._has_begun.is_set():
-            self._tell(Noted(now, "check", "the consistency check has begun", "act"))
+            self._emit(Noted(now, "check", "the consistency check has begun", "act"))
             if state.unled:
-                self._tell(Noted(now, "check", state.describe_unled(), "warn"))
+                self._emit(Noted(now, "check", state.describe_unled(), "warn"))
             self._has_begun.set()
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
-            self._tell(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
+            self._emit(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
         if not state.is_running:
             text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.trouble)))
             is_good = state.analysis.verdict is Verdict.VALID and not state.trouble
-            self._tell(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
+            self._emit(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
         """Let reads go to followers, or to leaders again. Returns False if no check is recording."""
@@ -180,7 +180,7 @@ async def end_with_session(process: RunningClient[object], following: asyncio.Ta
         await asyncio.to_thread(process.kill)
 
 
-async def remove_dead_keys(resources: SessionResources, tell: Callable[[SessionEvent], None]) -> None:
+async def remove_dead_keys(resources: SessionResources, emit: Callable[[SessionEvent], None]) -> None:
     """Remove the keys of checks and loads whose process has died, and say so."""
     actor = resources.actor
     if actor is None or resources.read_only:
@@ -190,7 +190,7 @@ async def remove_dead_keys(resources: SessionResources, tell: Callable[[SessionE
     except (StorageError, OSError) as error:
         messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
     for message, failed in messages:
-        tell(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
+        emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 
 
 def _build_broken_state(state: CheckState) -> CheckState:

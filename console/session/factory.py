@@ -112,7 +112,7 @@ async def open_on_lab(
     )
     session = build_session(resources)
     if notice := lab.describe_start():
-        session.tell(Noted(0.0, "cluster", notice, "warn"))
+        session.emit(Noted(0.0, "cluster", notice, "warn"))
     return session
 
 
@@ -197,7 +197,7 @@ async def _open_simulated(options: Options, why: str) -> Session:
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
     if why:
         session.why_simulated = why
-        session.tell(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))
+        session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))
     for line in addresses.format_client_lines():
-        session.tell(Noted(0.0, SIMULATED_SOURCE, line))
+        session.emit(Noted(0.0, SIMULATED_SOURCE, line))
     return session

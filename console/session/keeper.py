@@ -84,15 +84,15 @@ class LabSupervisor:
             self._warn_once(session, f"the journal cannot be written: {self.journal_error}; {consequence}")
         for damage in await list_unacknowledged_damages(self._db):
             text = f"{damage}; check the cluster, then arm: until then nothing is injected"
-            session.tell(Noted(session.now(), "console", text, "bad"))
+            session.emit(Noted(session.now(), "console", text, "bad"))
         await self._actor.refresh()
         left = [i for i in self._actor.live if i.owner not in (self._actor.policy.owner, DETACHED_OWNER)]
         if not left or not self._has_lease:
             return
         text = f"reverting {pluralize(len(left), 'injection')} of an earlier console"
-        session.tell(Noted(session.now(), "console", text, "warn"))
+        session.emit(Noted(session.now(), "console", text, "warn"))
         for result in await self._actor.revert_injections([i.id for i in left], "its console is gone"):
-            session.tell(Reverted(session.now(), result))
+            session.emit(Reverted(session.now(), result))
         try:
             await self._actor.ensure_leftovers_watched()
         except (OSError, StorageError) as error:
@@ -111,12 +111,12 @@ class LabSupervisor:
             unusual = await platform.find_drift(lab) if await list_unacknowledged_damages(self._db) else []
         except PlatformError as error:
             text = f"the search for leftovers of earlier consoles failed: {error}"
-            session.tell(Noted(session.now(), "console", text, "warn"))
+            session.emit(Noted(session.now(), "console", text, "warn"))
             return
         self._report_sweep(session, swept)
         for sentence in unusual:
             text = f"{sentence}: either no fault, or one that the damaged journal has lost"
-            session.tell(Noted(session.now(), "console", text, "warn"))
+            session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def keep_sweeping(self, session: Session) -> None:
         """Sweep once, then only for this console's helper containers every 30 s, at the cost of one engine call."""
@@ -133,7 +133,7 @@ class LabSupervisor:
 
     def _report_sweep(self, session: Session, swept: Sweep) -> None:
         for sentence, failed in describe_sweep(swept):
-            session.tell(Noted(session.now(), "revert", sentence, "bad" if failed else "warn"))
+            session.emit(Noted(session.now(), "revert", sentence, "bad" if failed else "warn"))
 
     async def run(self, session: Session) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
@@ -157,7 +157,7 @@ class LabSupervisor:
     def _warn_once(self, session: Session, text: str) -> None:
         if text != self._last_warning:
             self._last_warning = text
-            session.tell(Noted(session.now(), "console", text, "warn"))
+            session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def _refresh_journal(self, *, anyway: bool) -> None:
         """Read the changes of other processes, if one has written since the last successful read."""
@@ -177,12 +177,12 @@ class LabSupervisor:
             self._write_error = str(error)
             raise
         if before:
-            session.tell(Noted(session.now(), "console", "the journal can be written again", "good"))
+            session.emit(Noted(session.now(), "console", "the journal can be written again", "good"))
         if other is not None:
             self._has_lease = False
             self._actor.policy.read_only = _describe_holder(other)
             text = f"the lab was taken over by {other.name} ({describe_process(other.pid)})"
-            session.tell(Noted(session.now(), "console", text, "bad"))
+            session.emit(Noted(session.now(), "console", text, "bad"))
 
     async def release_lease(self) -> None:
         """Release the lease."""

@@ -123,9 +123,9 @@ class Session:
         if self.resources.keeper is not None and not self.resources.embedded:
             self.tasks.start("sweep", self.resources.keeper.keep_sweeping(self))
 
-    def tell(self, event: SessionEvent) -> None:
+    def emit(self, event: SessionEvent) -> None:
         """Pass an event to every sink."""
-        self.sinks.tell(event)
+        self.sinks.emit(event)
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
         """Run a task beside the session, at most until the session closes."""
@@ -193,7 +193,7 @@ class Session:
     def _report_incidents(self) -> None:
         """Pass the changes of the incidents to the sinks."""
         for change in self._incidents.find_changes(self.now(), (j.incident for j in self.diagnosed)):
-            self.tell(change)
+            self.emit(change)
             if change.incident.began_before_session and change.incident.ended is None:
                 self.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
 
@@ -413,7 +413,7 @@ class Session:
 
     def report_act(self, text: str) -> None:
         """Add to the timeline, and only there, what is done in the operator's name."""
-        self.tell(Noted(self.now(), "operator", text, "act"))
+        self.emit(Noted(self.now(), "operator", text, "act"))
 
     def diagnose(self, incident: str = "") -> str:
         """Start a diagnosis: by the model if there is one, else by the rules, and the answer says so."""

@@ -40,10 +40,10 @@ class LoadFailedError(LoadRefusedError):
 class LoadController:
     """Starts and stops the load. Its figures are in `Cluster.workload`."""
 
-    def __init__(self, resources: SessionResources, feed: Emit, tell: Callable[[SessionEvent], None]) -> None:
+    def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
         self._resources = resources
         self._feed = feed
-        self._tell = tell
+        self._emit = emit
         self._process: RunningClient[OwnLoadState] | None = None
         self._following: asyncio.Task[None] | None = None
         self._has_begun = asyncio.Event()
@@ -133,7 +133,7 @@ class LoadController:
             if self.state is not None and self.state.is_running:
                 self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
                 self._remove_files(self.state.run)
-                await remove_dead_keys(self._resources, self._tell)
+                await remove_dead_keys(self._resources, self._emit)
                 trouble = f"its process has died; see {LOG_NAME} in the data folder"
                 self._pass_on(replace(self.state, phase=LoadPhase.ENDED, trouble=trouble))
         finally:
@@ -160,7 +160,7 @@ class LoadController:
         self.state = state
         self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
         if state.trouble and not state.is_running:
-            self._tell(Noted(now, "console", f"the load has ended: {state.trouble}", "bad"))
+            self._emit(Noted(now, "console", f"the load has ended: {state.trouble}", "bad"))
         for listener in self.listeners:
             listener(state)
 

@@ -58,7 +58,7 @@ NOT_CHECKED = Availability(True, known=False)
 
 
 class Operations:
-    """Implements `Live` for a session. `tell` passes an event to its sinks, `changed` is called after every change.
+    """Implements `Live` for a session. `emit` passes an event to its sinks, `changed` is called after every change.
 
     Without an actor nothing can be injected here, and the components say why.
     """
@@ -70,13 +70,13 @@ class Operations:
         diagnoser: Diagnoser,
         consistency: CheckController,
         own_load: LoadController,
-        tell: Callable[[SessionEvent], None],
+        emit: Callable[[SessionEvent], None],
         changed: Callable[[], None],
     ) -> None:
         self._resources = resources
         self._timing = timing
         self._diagnoser = diagnoser
-        self._tell = tell
+        self._emit = emit
         self._changed = changed
         self._now = resources.clock.now
         self.actor = resources.actor
@@ -156,7 +156,7 @@ class Operations:
             tried = asked if done.code == "NOT_APPLIED" else None
             begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked)
             attempts = [i for i in begun if i.id not in self._correlation_ids] if tried is not None else []
-            self._tell(Refused(self._now(), request.kind, request.selector, done, tried, attempts))
+            self._emit(Refused(self._now(), request.kind, request.selector, done, tried, attempts))
         else:
             for injection in done:
                 self._report_injection(injection, asked)
@@ -174,7 +174,7 @@ class Operations:
 
     def _report_injection(self, injection: Injection, asked: float) -> None:
         began = injection.called if injection.called is not None else asked
-        self._tell(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
+        self._emit(Injected(self._now(), began, injection, self.master.mask_secret(injection)))
 
     def _report_foreign_change(self, before: Injection | None, after: Injection, reason: str) -> None:
         """Report that another console, a command or the watchdog changed an injection of this lab."""
@@ -183,15 +183,15 @@ class Operations:
             clock = self._resources.clock
             began = max(0.0, now - (clock.wall() - after.began_wall) * clock.speed)
             self._timing.record_beginning(after.id, began)
-            self._tell(Injected(now, began, after, after, elsewhere=True))
+            self._emit(Injected(now, began, after, after, elsewhere=True))
         elif before is not None and after.state.undone and not before.state.undone:
             self._timing.record_removal(after.id, now)
             self.marks.append((now, "reverted"))
-            self._tell(RevertBegun(now, [after], reason or "by another process", "external"))
-            self._tell(FaultRemoved(now, after))
+            self._emit(RevertBegun(now, [after], reason or "by another process", "external"))
+            self._emit(FaultRemoved(now, after))
 
     def _report_audit_failure(self, why: str) -> None:
-        self._tell(Noted(self._now(), "console", f"the audit log could not be written: {why}", "bad"))
+        self._emit(Noted(self._now(), "console", f"the audit log could not be written: {why}", "bad"))
 
     # -- reverting -----------------------------------------------------------------------------------------------------
 
@@ -209,7 +209,7 @@ class Operations:
         """
         if self.actor is None:
             return ()
-        self._tell(RevertBegun(self._now(), [i for i in self.actor.live if i.id in ids], reason))
+        self._emit(RevertBegun(self._now(), [i for i in self.actor.live if i.id in ids], reason))
         with use_correlation_id(get_correlation_id() or self._correlation_ids.get(next(iter(ids), ""), "")):
             return await self.actor.revert_injections(ids, reason, self._report_result, self._report_removal)
 
@@ -224,14 +224,14 @@ class Operations:
         live = self.actor.list_to_revert(disarm=disarm)
         if live:
             self.progress = RevertProgress(len(live), 0, at=self._now())
-            self._tell(RevertBegun(self._now(), live, reason, "operator"))
+            self._emit(RevertBegun(self._now(), live, reason, "operator"))
             self._changed()
         armed = not self.actor.disarmed
         results = await self.actor.revert_all(
             reason, disarm=disarm, progress=self._report_result, on_undone=self._report_removal
         )
         if disarm and armed:
-            self._tell(Noted(self._now(), "operator", f"disarmed: {reason}", "act"))
+            self._emit(Noted(self._now(), "operator", f"disarmed: {reason}", "act"))
         if self.progress is not None:
             self.progress = replace(self.progress, finished=True)
         self._changed()
@@ -253,7 +253,7 @@ class Operations:
             if early_end := self.actor.get_early_end(injection.id):
                 text = early_end.removeprefix("it ")
                 reason = early_end
-            self._tell(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
+            self._emit(Noted(self._now(), "console", f"{injection.kind} on {injection.component} {text}"))
             ids_by_reason.setdefault(reason, []).append(injection.id)
         return [self.revert_injections(ids, reason) for reason, ids in ids_by_reason.items()]
 
@@ -273,7 +273,7 @@ class Operations:
         assert self.actor is not None
         self.tripped[injection.id] = tripped
         text = f"abort condition of {injection.kind} on {injection.component}: {tripped}; reverting it"
-        self._tell(Noted(self._now(), "guard", text, "bad"))
+        self._emit(Noted(self._now(), "guard", text, "bad"))
         with use_correlation_id(self._correlation_ids.get(injection.id, "")):
             await self.actor.record_action(
                 "abort", id=injection.id, condition=str(tripped.condition), measured=tripped.measured
@@ -284,11 +284,11 @@ class Operations:
         now = self._now()
         self._timing.record_removal(injection.id, now)
         self.marks.append((now, "reverted"))
-        self._tell(FaultRemoved(now, injection, revealed=self.master.reveal_injection(injection.id)))
+        self._emit(FaultRemoved(now, injection, revealed=self.master.reveal_injection(injection.id)))
         self._changed()
 
     def _report_result(self, result: Revert) -> None:
-        self._tell(Reverted(self._now(), result))
+        self._emit(Reverted(self._now(), result))
         if self.progress is not None and not self.progress.finished:
             results = (*self.progress.results, result)
             self.progress = replace(self.progress, done=self.progress.done + 1, results=results)
@@ -301,7 +301,7 @@ class Operations:
         if injection is not None and result.outcome is Outcome.COMPLETE:
             text, tone = score_injection(injection, result, self._resources.pipeline.diagnosed)
             if text:
-                self._tell(Noted(self._now(), "diagnosis", text, tone))
+                self._emit(Noted(self._now(), "diagnosis", text, tone))
         timer = self._timing.timer
         if timer is None:
             return
@@ -324,7 +324,7 @@ class Operations:
             return Refusal("READ_ONLY", self._resources.no_actor_reason)
         refusal = await self.actor.arm(reason)
         if refusal is None:
-            self._tell(Noted(self._now(), "operator", f"armed: {reason}", "act"))
+            self._emit(Noted(self._now(), "operator", f"armed: {reason}", "act"))
             self.progress = None
         self._changed()
         return refusal
@@ -371,7 +371,7 @@ class Operations:
                 sentence = f"this project has its own load generator, {generators[0]}; `y` starts and stops it"
         except PlatformError as error:
             sentence = str(error)
-        self._tell(Noted(self._now(), "operator", sentence, "act"))
+        self._emit(Noted(self._now(), "operator", sentence, "act"))
         self._changed()
         return sentence
 

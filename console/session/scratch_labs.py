@@ -37,7 +37,7 @@ from .offline_revert import close_removed_lab, revert_faults_of
 OWNER_FILE = "owner"  # in the folder of a temporary lab; its console holds a lock on it
 
 
-async def start_lab(request: ScratchRequest, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+async def start_lab(request: ScratchRequest, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
     """Start a lab that stays until it is removed.
 
     Raises PlatformError, StorageError and OSError, and leaves nothing then.
@@ -45,14 +45,14 @@ async def start_lab(request: ScratchRequest, tell: ProgressListener, timeout_s: 
     record = await lifecycle.plan_lab(create_name(), request, is_temporary=False)
     make_lab_folder(record.name)
     try:
-        return await _build_first(record, tell, timeout_s)
+        return await _build_first(record, emit, timeout_s)
     except BaseException:
         await remove_lab(record.name)
         raise
 
 
 @contextlib.asynccontextmanager
-async def run_temporary_lab(request: ScratchRequest, tell: ProgressListener) -> AsyncIterator[ScratchRecord]:
+async def run_temporary_lab(request: ScratchRequest, emit: ProgressListener) -> AsyncIterator[ScratchRecord]:
     """Yield a lab that is removed with the end of the block or of this process.
 
     Raises PlatformError, StorageError, OSError.
@@ -63,20 +63,20 @@ async def run_temporary_lab(request: ScratchRequest, tell: ProgressListener) -> 
         try_lock(owner.fileno())
         remover = _spawn_remover(record.name)
         try:
-            yield await _build_first(record, tell, lifecycle.READY_TIMEOUT_S)
+            yield await _build_first(record, emit, lifecycle.READY_TIMEOUT_S)
         finally:
             await remove_lab(record.name)
             remover.kill()
             remover.wait()
 
 
-async def _build_first(record: ScratchRecord, tell: ProgressListener, timeout_s: float) -> ScratchRecord:
+async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
     for warning in lifecycle.get_host(record).list_warnings():
-        tell(f"warning: {warning}")
+        emit(f"warning: {warning}")
     write_record(record)  # Only a lab that has a record is ever removed.
     await _audit("scratch-up", record.name, platform=record.platform, programs=record.programs, **asdict(record.spec))
     async with lock_lab(record.name):
-        return await lifecycle.build_lab(record, tell, timeout_s)
+        return await lifecycle.build_lab(record, emit, timeout_s)
 
 
 async def remove_lab(name: str) -> list[str]:

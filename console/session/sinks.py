@@ -43,7 +43,7 @@ class Sinks:
         """Add a sink."""
         self._sinks.append(sink)
 
-    def tell(self, event: SessionEvent) -> None:
+    def emit(self, event: SessionEvent) -> None:
         """Pass one event to every sink."""
         for sink in self._sinks:
             try:

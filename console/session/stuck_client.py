@@ -30,11 +30,11 @@ class ClientRestarter:
     """Implements `Sink`: it notes when the last fault began and ended. `run` looks after the client."""
 
     def __init__(
-        self, resources: SessionResources, operations: Operations, tell: Callable[[SessionEvent], None]
+        self, resources: SessionResources, operations: Operations, emit: Callable[[SessionEvent], None]
     ) -> None:
         self._resources = resources
         self._operations = operations
-        self._tell = tell
+        self._emit = emit
         self._began: float | None = None
         self._ended: float | None = None
 
@@ -64,7 +64,7 @@ class ClientRestarter:
                 text = (
                     "the clients got nothing done after the cluster had recovered: the load generator is started again"
                 )
-                self._tell(Noted(clock.now(), "console", text, "warn"))
+                self._emit(Noted(clock.now(), "console", text, "warn"))
                 await self._operations.set_load(False)
                 await self._operations.set_load(True)
             elif clock.now() - self._ended < WATCHED_S:

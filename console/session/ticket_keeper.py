@@ -77,12 +77,12 @@ class TicketKeeper:
         resources: SessionResources,
         ticket_book: Tickets,
         diagnosed: Callable[[], Sequence[DiagnosedIncident]],
-        tell: Callable[[SessionEvent], None],
+        emit: Callable[[SessionEvent], None],
     ) -> None:
         self._resources = resources
         self._ticket_book = ticket_book
         self._diagnosed = diagnosed
-        self._tell = tell
+        self._emit = emit
         self.who = ticket_book.who
         self.lab = ticket_book.lab
         self._written: dict[str, _WrittenState] = {}  # by incident
@@ -166,12 +166,12 @@ class TicketKeeper:
             self._failing = ""
         except StorageError as error:
             if not self._failing:
-                self._tell(Noted(self._now(), "console", f"tickets cannot be written: {error}", "warn"))
+                self._emit(Noted(self._now(), "console", f"tickets cannot be written: {error}", "warn"))
             self._failing = str(error)
         except Exception as error:  # one unusual incident must not keep the next one from being written
             if not self._failing:
                 LOG.exception("tickets")
-                self._tell(Noted(self._now(), "console", f"tickets: {type(error).__name__}; see the log", "warn"))
+                self._emit(Noted(self._now(), "console", f"tickets: {type(error).__name__}; see the log", "warn"))
             self._failing = type(error).__name__
 
     @property
@@ -275,8 +275,8 @@ class TicketKeeper:
             # The rules diagnose every incident by themselves; an answer on request has a note in its run.
             asked = run.author != RULES_AUTHOR or bool(run.note)
             if run.incident in self._written and run.diagnosis is not None and asked:
-                told = _build_diagnosis_data(run.author, run.diagnosis)
-                await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, told)
+                data = _build_diagnosis_data(run.author, run.diagnosis)
+                await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, data)
             self._answers.remove(run)
         for injection, began in list(self._revealed):
             found = find_diagnosed_incident(injection, began, self._diagnosed())

@@ -23,15 +23,15 @@ class RepositoryFeed:
     """Passes on the repository events that a watch has stored.
 
     Args:
-        tell: Passes an event to every sink.
+        emit: Passes an event to every sink.
         has_secret: Whether somebody must find the fault here without hints.
     """
 
     def __init__(
-        self, resources: SessionResources, tell: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
+        self, resources: SessionResources, emit: Callable[[SessionEvent], None], has_secret: Callable[[], bool]
     ) -> None:
         self._resources = resources
-        self._tell = tell
+        self._emit = emit
         self._has_secret = has_secret
         self._last: int | None = None
 
@@ -58,7 +58,7 @@ class RepositoryFeed:
         for number, event in await watch_news.list_events_after(db, self._last):
             self._last = number
             t = clock.now() - max(0.0, clock.wall() - event.at_wall) * clock.speed
-            self._tell(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
+            self._emit(Noted(max(0.0, t), REPOSITORY_SOURCE, event.summary, "warn" if event.failed else "info"))
 
     async def list_changes_before(self, diagnosed: DiagnosedIncident) -> tuple[str, ...]:
         """Return the repository changes before an incident, as evidence.
@@ -81,7 +81,7 @@ class UnsentAlertFeed:
 
     Args:
         lab: The name under which the watch writes.
-        tell: Passes an event to every sink.
+        emit: Passes an event to every sink.
         has_secret: Whether somebody must find the fault here without hints.
     """
 
@@ -89,12 +89,12 @@ class UnsentAlertFeed:
         self,
         resources: SessionResources,
         lab: str,
-        tell: Callable[[SessionEvent], None],
+        emit: Callable[[SessionEvent], None],
         has_secret: Callable[[], bool],
     ) -> None:
         self._resources = resources
         self._lab = lab
-        self._tell = tell
+        self._emit = emit
         self._has_secret = has_secret
         self._unsent: tuple[UnsentAlert, ...] = ()
 
@@ -119,4 +119,4 @@ class UnsentAlertFeed:
         self._unsent = found
         for alert in found:
             if alert.at not in known:
-                self._tell(Noted(self._resources.clock.now(), "alerts", str(alert), "bad"))
+                self._emit(Noted(self._resources.clock.now(), "alerts", str(alert), "bad"))

@@ -43,7 +43,7 @@ def build_session(resources: SessionResources) -> Session:
     timeline = Timeline()
     sinks = Sinks(timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(resources)
-    ticket_keeper = TicketKeeper(resources, tickets, lambda: pipeline.diagnosed, sinks.tell)
+    ticket_keeper = TicketKeeper(resources, tickets, lambda: pipeline.diagnosed, sinks.emit)
     sinks.add_sink(ticket_keeper)
     _connect_recording(resources, sinks)
 
@@ -67,15 +67,15 @@ def build_session(resources: SessionResources) -> Session:
 
     # Acting
     def report_diagnosis(run: DiagnosisRun) -> None:
-        sinks.tell(DiagnosisDone(clock.now(), run))
+        sinks.emit(DiagnosisDone(clock.now(), run))
 
     timing = DetectionTiming()
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
-    consistency = CheckController(resources, feed, sinks.tell)
-    own_load = LoadController(resources, feed, sinks.tell)
-    operations = Operations(resources, timing, diagnoser, consistency, own_load, sinks.tell, changes.note_change)
+    consistency = CheckController(resources, feed, sinks.emit)
+    own_load = LoadController(resources, feed, sinks.emit)
+    operations = Operations(resources, timing, diagnoser, consistency, own_load, sinks.emit, changes.note_change)
 
-    stuck_client = ClientRestarter(resources, operations, sinks.tell)
+    stuck_client = ClientRestarter(resources, operations, sinks.emit)
     sinks.add_sink(stuck_client)
 
     # Diagnosing
@@ -83,8 +83,8 @@ def build_session(resources: SessionResources) -> Session:
         """Return whether somebody must find the fault here without hints from other sources."""
         return pipeline.detection.blind or operations.master.keeps_secret
 
-    repositories = RepositoryFeed(resources, sinks.tell, has_secret)
-    unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.tell, has_secret)
+    repositories = RepositoryFeed(resources, sinks.emit, has_secret)
+    unsent_alerts = UnsentAlertFeed(resources, tickets.lab, sinks.emit, has_secret)
     tools = ModelTools(sources.pd, sources.directory, inspector.inspect_component)
     record = resources.recording
     policy = DiagnosisPolicy(
@@ -143,6 +143,6 @@ def _connect_recording(resources: SessionResources, sinks: Sinks) -> None:
     clock = resources.clock
     if record is not None:
         sinks.add_sink(RecordSink(record))
-        record.failed = lambda why: sinks.tell(Noted(clock.now(), "console", why, "warn"))
+        record.failed = lambda why: sinks.emit(Noted(clock.now(), "console", why, "warn"))
     elif resources.no_record_reason:
-        sinks.tell(Noted(0.0, "console", f"this session has no flight record: {resources.no_record_reason}", "bad"))
+        sinks.emit(Noted(0.0, "console", f"this session has no flight record: {resources.no_record_reason}", "bad"))

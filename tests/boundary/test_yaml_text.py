@@ -37,10 +37,10 @@ def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
     ],
 )  # fmt: skip
 def test_what_is_no_yaml_is_one_line(text: str) -> None:
-    with pytest.raises(YamlError) as told:
+    with pytest.raises(YamlError) as reported:
         decode_yaml(text, EXPERIMENT_FILE)
-    assert "\n" not in str(told.value)
-    assert str(told.value)
+    assert "\n" not in str(reported.value)
+    assert str(reported.value)
 
 
 def test_lines_aliases_and_merges_come_in() -> None:

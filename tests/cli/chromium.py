@@ -73,10 +73,10 @@ async def open_page(address: str, folder: Path) -> AsyncIterator[Page]:
         await asyncio.wait_for(browser.wait(), 20)
 
 
-def _wait_for_port(told: Path) -> str:
+def _wait_for_port(reported: Path) -> str:
     """Return the port that the browser listens on, once it has written it to its file."""
     for _ in range(600):
-        if told.exists() and (text := told.read_text()):
+        if reported.exists() and (text := reported.read_text()):
             return text.splitlines()[0]
         time.sleep(0.1)
     raise TimeoutError("the browser did not start")

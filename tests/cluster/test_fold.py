@@ -122,10 +122,10 @@ def test_heartbeats_are_as_old_as_they_are_after_pd_s_clock_was_set_back() -> No
         beat = t - t % 10
         answers.append(observe(t, "pd0", "stores", {"status": 200, "body": [build_store(1, "tikv0", beat + clock)]}))
     cluster = fold_all(answers)
-    told = cluster.stores["tikv0"].pd
-    assert told is not None
-    assert told.beat_at is not None
-    assert cluster.t - told.beat_at <= 12
+    reported = cluster.stores["tikv0"].pd
+    assert reported is not None
+    assert reported.beat_at is not None
+    assert cluster.t - reported.beat_at <= 12
 
 
 def test_a_bad_row_spoils_nothing_else() -> None:

@@ -21,12 +21,12 @@ async def test_a_demo_is_kept_with_its_report(tmp_path: Path) -> None:
 
     script = load_scripts()["store-pause"]
     played = await asyncio.to_thread(play_demo, script, 2)
-    told = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
+    reported = DemoRun(script.name, script.title, script.blast_radius, "chaos-console demo")
     for t, chapter, line in played.lines:
-        told.add_line(t, chapter.title, line)
+        reported.add_line(t, chapter.title, line)
     db = await Database.open_in(tmp_path)
     run = await store_demo_run(
-        db, played.session, tmp_path, told, DemoEnd(played.code, played.demo.deviations, played.demo.reverts)
+        db, played.session, tmp_path, reported, DemoEnd(played.code, played.demo.deviations, played.demo.reverts)
     )
     (row,) = await runs.list_runs(db)
     await db.close()

@@ -66,7 +66,7 @@ class DemoSession:
     def consistency(self) -> Any:
         return SimpleNamespace(state=None, is_running=False, start=AsyncMock(return_value="it has not consented"))
 
-    def tell(self, event: object) -> None:
+    def emit(self, event: object) -> None:
         pass
 
     def report_act(self, text: str) -> None:

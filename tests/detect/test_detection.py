@@ -209,9 +209,9 @@ def test_the_injectors_own_lines_change_nothing(well: tuple[Detection, Stream]) 
     other = Detection()
     feed_all(other, Stream().run(0, 30))
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
-    told = [Observation(29.9, "lab", "inject", "docker kill lab-tikv1-1"), *stream.run(30, 34)]
-    feed_all(detection, told)
-    feed_all(other, [o for o in told if o.src != "lab"])
+    reported = [Observation(29.9, "lab", "inject", "docker kill lab-tikv1-1"), *stream.run(30, 34)]
+    feed_all(detection, reported)
+    feed_all(other, [o for o in reported if o.src != "lab"])
     assert detection.incidents == other.incidents
 
 

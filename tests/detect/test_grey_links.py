@@ -146,9 +146,11 @@ def test_a_queue_is_told_from_a_long_way_by_its_lengths(
 ) -> None:
     """The lengths were measured on busy live clusters, at 50 ms of latency and at caps of 1,000 and 200 kbit/s."""
     detection, stream = well
-    told = iter(lengths)
+    reported = iter(lengths)
     far = feed_all(
         detection,
-        add_direct_answers(stream, 30, 37, lambda n, _t: build_answer(path_ms=next(told) if n == "tikv2" else 0.05)),
+        add_direct_answers(
+            stream, 30, 37, lambda n, _t: build_answer(path_ms=next(reported) if n == "tikv2" else 0.05)
+        ),
     )
     assert list_symptoms(far, "tikv2") == ({Symptom.FAR, Symptom.QUEUED} if queue else {Symptom.FAR})

@@ -126,8 +126,8 @@ def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
         feed_all(watch, restart_store(stream, name, 30.0 + 25 * n))
-    told = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.diagnosed]
-    assert told == [("restart", name, "info") for name in STORES]
+    reported = [(j.diagnosis.fault, j.diagnosis.component, j.diagnosis.severity) for j in watch.diagnosed]
+    assert reported == [("restart", name, "info") for name in STORES]
     assert watch.diagnosed[-1].incident.restarted_before == ("tikv0", "tikv1")
 
 

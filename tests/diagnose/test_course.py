@@ -51,18 +51,18 @@ class Stage:
 @pytest.mark.parametrize("act", ["stop", "kill", "pause"])
 def test_a_lost_leader_of_pd_is_never_called_a_follower(act: str) -> None:
     stage = Stage()
-    told = stage.play(act, stage.pipeline.cluster.leader, 20)
-    assert not [d.narrative for d in told if "follower" in d.narrative]
-    assert f"{stage.pipeline.cluster.leader} took over" in told[-1].narrative
+    reported = stage.play(act, stage.pipeline.cluster.leader, 20)
+    assert not [d.narrative for d in reported if "follower" in d.narrative]
+    assert f"{stage.pipeline.cluster.leader} took over" in reported[-1].narrative
 
 
 def test_a_stopped_leader_is_no_follower_if_the_lead_goes_back_to_where_it_came_from() -> None:
     stage = Stage(seed=3)
     first = stage.pipeline.cluster.leader
     stage.play("leader-transfer", first, 20)
-    told = stage.play("stop", stage.pipeline.cluster.leader, 12)
+    reported = stage.play("stop", stage.pipeline.cluster.leader, 12)
     assert stage.pipeline.cluster.leader == first
-    assert f"{first} took over" in told[-1].narrative
+    assert f"{first} took over" in reported[-1].narrative
 
 
 def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
@@ -73,16 +73,16 @@ def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
 
 
 def test_a_crash_loop_is_told_by_its_deaths_and_not_by_the_state_of_its_port() -> None:
-    told = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultWord.CRASH_LOOP]
-    assert "That happened 5 times." in told[-1]
-    assert not [text for text in told if "refuse" in text]
+    reported = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultWord.CRASH_LOOP]
+    assert "That happened 5 times." in reported[-1]
+    assert not [text for text in reported if "refuse" in text]
 
 
 @pytest.mark.parametrize(("seed", "severity"), [(2, 1.0), (1, 0.5)])
 def test_a_loss_that_leaves_a_nearly_constant_rate_is_not_called_a_cap(seed: int, severity: float) -> None:
-    told = Stage(seed).play("loss", "tikv1", 30, severity)
-    assert told[-1].fault == FaultWord.LOSS
-    assert FaultWord.BANDWIDTH not in {d.fault for d in told}
+    reported = Stage(seed).play("loss", "tikv1", 30, severity)
+    assert reported[-1].fault == FaultWord.LOSS
+    assert FaultWord.BANDWIDTH not in {d.fault for d in reported}
 
 
 def test_a_cap_is_given_as_the_rival_of_a_loss_where_no_signal_tells_them_apart() -> None:

@@ -69,8 +69,8 @@ def test_the_fence_is_drawn_anew() -> None:
 @parametrize_first_quick("name", filter(None, HOSTILE_NAMES))
 def test_a_command_holds_a_name_as_one_word(name: str) -> None:
     made = build_named_bundle(name)
-    told = next(t for t, known in made.components.items() if known.name == name)
-    found = parse_answer(json.dumps(build_answer(component=told)), made).diagnosis
+    reported = next(t for t, known in made.components.items() if known.name == name)
+    found = parse_answer(json.dumps(build_answer(component=reported)), made).diagnosis
     assert found.component == name
     assert found.commands == (f"docker start {shlex.quote(name)}",)
 

@@ -73,14 +73,14 @@ def format_case(act: str, target: str) -> str:
 
 def format_unstaged() -> str:
     """Return the first sentences of the kinds that the simulator does not stage, or tells by another word."""
-    told = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
+    reported = {diagnosis.fault for case in CASES for diagnosis in tell_fault(*case)}
     words = {"c": "tikv1", "has": "has", "was": "was", "age": "28 s", "lasted": "28 s"}
     return "\n".join(
         format_text(
             f"{s.fault}, from its table", *(t.format(**words) for t in (s.during, s.after, f"Action: {s.action}"))
         )
         for s in load_signatures().values()
-        if s.fault not in told
+        if s.fault not in reported
     )
 
 

@@ -47,17 +47,17 @@ def evaluate_flight(name: str, **how: Any) -> dict[str, Any]:
 @parametrize_first_quick("blind", [False, True], ids=["host-aware", "data-plane"])
 @parametrize_first_quick("name", FLIGHTS)
 def test_fault_component_and_times(name: str, blind: bool) -> None:
-    told, answer = FLIGHTS[name], evaluate_flight(name, blind=blind)
+    reported, answer = FLIGHTS[name], evaluate_flight(name, blind=blind)
     (incident,) = answer["incidents"]
-    assert (incident["fault"], incident["component"]) == (told.fault, told.component)
-    assert incident["began_s"] == pytest.approx(told.began, abs=ONSET_S)
-    assert incident["over_s"] == pytest.approx(told.ended, abs=END_S)
+    assert (incident["fault"], incident["component"]) == (reported.fault, reported.component)
+    assert incident["began_s"] == pytest.approx(reported.began, abs=ONSET_S)
+    assert incident["over_s"] == pytest.approx(reported.ended, abs=END_S)
     assert incident["confidence"] > 0.9
-    for vantage, seconds in told.within.items():
-        if blind and vantage == "docker" and told.fault in ("pause", "partition"):
+    for vantage, seconds in reported.within.items():
+        if blind and vantage == "docker" and reported.fault in ("pause", "partition"):
             assert vantage not in incident["detected_s"], "the data plane has no such flag"
         else:
-            assert told.began <= incident["detected_s"][vantage] <= told.began + seconds
+            assert reported.began <= incident["detected_s"][vantage] <= reported.began + seconds
     assert answer["score"]["right"] is True
 
 
@@ -103,10 +103,10 @@ def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
 def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
-    told = FLIGHTS[name]
-    for vantage in told.within:
+    reported = FLIGHTS[name]
+    for vantage in reported.within:
         (incident,) = evaluate_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
-        assert incident["component"] == told.component
+        assert incident["component"] == reported.component
 
 
 @pytest.mark.thorough
@@ -129,8 +129,8 @@ def test_the_answer_does_not_depend_on_what_the_injector_wrote() -> None:
 def test_the_truth_is_told_only_when_asked() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)
-    told = build_report(record, reveal=True)["truth"]
-    assert (told["fault"], told["target"]) == ("kill", "tikv2")
+    reported = build_report(record, reveal=True)["truth"]
+    assert (reported["fault"], reported["target"]) == ("kill", "tikv2")
 
 
 @pytest.mark.thorough

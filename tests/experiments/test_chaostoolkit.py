@@ -67,9 +67,9 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
     assert path is not None
     code, said = await run_chaos("run", "--journal-path", str(tmp_path / "journal.json"), str(path), cwd=tmp_path)
     assert code == 0, said
-    told = json.loads((tmp_path / "journal.json").read_text())
-    assert (told["status"], told["deviated"]) == ("completed", False)
-    assert [r["status"] for r in (*told["run"], *told["rollbacks"])] == ["succeeded", "succeeded"]
+    reported = json.loads((tmp_path / "journal.json").read_text())
+    assert (reported["status"], reported["deviated"]) == ("completed", False)
+    assert [r["status"] for r in (*reported["run"], *reported["rollbacks"])] == ["succeeded", "succeeded"]
     with sqlite3.connect(Path(os.environ["CHAOS_CONSOLE_HOME"]) / "console.db") as db:
         assert db.execute("SELECT kind, state FROM injections").fetchall() == [("stop", "reverted")]
 

@@ -160,7 +160,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
     def run(worlds: Any, *options: str) -> dict[str, Any]:
         async def play(
-            _: Any, experiment: Any, home: Path, db: Any, tell: Any, run_id: str, seen: Any, *more: Any
+            _: Any, experiment: Any, home: Path, db: Any, emit: Any, run_id: str, seen: Any, *more: Any
         ) -> Run:
             (home / "experiments" / run_id).mkdir(parents=True)
             seen(RunState(experiment))

@@ -56,7 +56,7 @@ class LoadedWorld(FakeWorld):
     silent_at: float = 1e9
     extra: float = 0.0
     requests: float = 0.0
-    told: tuple[float, float] = (0.0, 0.0)
+    reported: tuple[float, float] = (0.0, 0.0)
     loss: float = 0.0
     blame: tuple[str, ...] = ("ycsb",)
     starts: float = 1.0
@@ -72,14 +72,14 @@ class LoadedWorld(FakeWorld):
         self.requests += self.all_ops * self.cost * (after - self.t)
         if self.t < self.restart_at <= after:
             self.requests, self.starts = 0.0, 2.0
-        if after - self.told[0] >= SCRAPE_S and after < self.silent_at:
-            self.told = (after, self.requests)
+        if after - self.reported[0] >= SCRAPE_S and after < self.silent_at:
+            self.reported = (after, self.requests)
         await super().sleep(seconds)
 
     def cluster(self) -> Cluster:
         found = super().cluster()
         steps = tuple(Interval(self.t - n, 1, int(self.ops), self.ops, 1500, 0, None) for n in range(60, -1, -1))
-        at, n = self.told
+        at, n = self.reported
         values = {"process_start_time_seconds": self.starts, **({"grpc_n": n / 3} if self.served else {})}
         stores = {k: replace(s, metrics=StoreMetrics(at, values, {})) for k, s in found.stores.items()}
         probes = {**found.probes, "tikv1": found.probes["tikv0"]}

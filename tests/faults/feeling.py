@@ -20,7 +20,7 @@ class InjectedFault:
     target: str
     injection: str
     before: dict[str, Any]
-    told: dict[str, Any]
+    reported: dict[str, Any]
     since: float
     params: dict[str, float]
 
@@ -147,26 +147,28 @@ async def _has_held_syncs(s: InjectedFault) -> bool:
 
 
 async def _has_new_leader(s: InjectedFault) -> bool:
-    return bool((await s.bed.read_pd_state())["leader"] != s.told["leader"])
+    return bool((await s.bed.read_pd_state())["leader"] != s.reported["leader"])
 
 
 async def _is_evicted(s: InjectedFault) -> bool:
-    told = await s.bed.read_pd_state()
-    here = "evict-leader-scheduler" in told["schedulers"] and "evict-leader-scheduler" not in s.told["schedulers"]
-    return here and str(await s.bed.find_store_id(s.target)) in told["evicted"]["store-id-ranges"]
+    reported = await s.bed.read_pd_state()
+    here = (
+        "evict-leader-scheduler" in reported["schedulers"] and "evict-leader-scheduler" not in s.reported["schedulers"]
+    )
+    return here and str(await s.bed.find_store_id(s.target)) in reported["evicted"]["store-id-ranges"]
 
 
 def _build_scheduler_check(name: str) -> Callable[[InjectedFault], Awaitable[bool]]:
     async def look(s: InjectedFault) -> bool:
-        return name in (await s.bed.read_pd_state())["schedulers"] and name not in s.told["schedulers"]
+        return name in (await s.bed.read_pd_state())["schedulers"] and name not in s.reported["schedulers"]
 
     return look
 
 
 async def _is_scheduling_stopped(s: InjectedFault) -> bool:
-    told = await s.bed.read_pd_state()
-    return told["schedule"] == s.told["schedule"] and any(
-        "leader-schedule-limit" in line and line.endswith(" 0") for line in told["in force"]
+    reported = await s.bed.read_pd_state()
+    return reported["schedule"] == s.reported["schedule"] and any(
+        "leader-schedule-limit" in line and line.endswith(" 0") for line in reported["in force"]
     )
 
 
@@ -176,13 +178,13 @@ async def _has_store_limit(s: InjectedFault) -> bool:
 
 
 async def _has_conflicting_rule(s: InjectedFault) -> bool:
-    told = await s.bed.read_pd_state()
-    more = [rule for rule in told["rules"] if rule not in s.told["rules"]]
+    reported = await s.bed.read_pd_state()
+    more = [rule for rule in reported["rules"] if rule not in s.reported["rules"]]
     return [(r["group_id"], r["id"], r["count"]) for r in more] == [("chaos-console", s.injection, 1)]
 
 
 async def _has_lost_label(s: InjectedFault) -> bool:
-    before, now = s.told["labels"], (await s.bed.read_pd_state())["labels"]
+    before, now = s.reported["labels"], (await s.bed.read_pd_state())["labels"]
     return len(now) == len(before) and sum(f"'{s.target}'" in labels for labels in now) == 0 < sum(
         f"'{s.target}'" in labels for labels in before
     )

@@ -125,14 +125,14 @@ async def test_the_game_master_keeps_it_secret_until_it_is_over(bed: Bed, sessio
         lambda: bool(session.view().cluster.instances and session.view().cluster.leader), 20
     )
     await session.operations.check_availability()
-    told = len(session.timeline.events)
+    reported = len(session.timeline.events)
     done = await session.operations.inject(InjectionRequest("game-master", "random", duration_s=60))
     assert not isinstance(done, Refusal), done
     (real,) = session.resources.actor.live  # type: ignore[union-attr]
     (shown,) = session.view().active
     assert (done[0].kind, shown.kind, shown.component) == ("hidden", "hidden", "hidden")
     assert real.component not in repr((done, shown, session.view().timer))
-    ours = [e.text for e in session.timeline.events[told:] if e.source == "operator"]
+    ours = [e.text for e in session.timeline.events[reported:] if e.source == "operator"]
     assert ours
     assert not any(real.kind in t or real.component in t for t in ours)
     await session.operations.revert(real.id)

@@ -68,8 +68,8 @@ async def wait_until_reverted(bed: Bed, shell: Shell) -> None:
 
 async def snapshot_cluster(bed: Bed, kind: str) -> tuple[Any, ...]:
     """Return everything that must be the same after a crash."""
-    told = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else None
-    return await bed.snapshot_all(), told, await bed.list_helpers()
+    reported = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else None
+    return await bed.snapshot_all(), reported, await bed.list_helpers()
 
 
 @pytest.mark.thorough

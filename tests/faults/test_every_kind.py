@@ -30,8 +30,8 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
     """Return the state of the target before the injection."""
     given = {p.name: p.default for p in KINDS[kind].spec.params}
     params = {**given, **bed.params.get(kind, {})}
-    told = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else {}
-    return InjectedFault(bed, target, "", await bed.inspect(target), told, await bed.read_time(), params)
+    reported = await bed.read_pd_state() if KINDS[kind].spec.family == "control plane" else {}
+    return InjectedFault(bed, target, "", await bed.inspect(target), reported, await bed.read_time(), params)
 
 
 @parametrize_first_quick(("kind", "target"), CASES)
@@ -62,8 +62,8 @@ async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> N
     assert await bed.list_helpers() == []
     if target != "ycsb":
         assert await bed.probe_port(target) == 200
-    if before.told:
-        assert await bed.read_pd_state() == before.told
+    if before.reported:
+        assert await bed.read_pd_state() == before.reported
     if not KINDS[kind].spec.momentary:
         assert list_steps(hand.database, injection.id) == JOURNAL_STEPS
     assert not hand.actor.live

@@ -40,13 +40,13 @@ UNMARKED_KINDS = [
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("kind", "target", "told"), UNMARKED_KINDS)
+@pytest.mark.parametrize(("kind", "target", "reported"), UNMARKED_KINDS)
 async def test_what_bears_no_mark_is_seen(
-    bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, told: str
+    bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
     done = await hand.inject_or_fail(kind, target)
-    assert any(told in sentence for sentence in await find_drift(lab)), await find_drift(lab)
+    assert any(reported in sentence for sentence in await find_drift(lab)), await find_drift(lab)
     await hand.actor.revert_injections([done.id])
 
 

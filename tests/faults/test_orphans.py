@@ -84,8 +84,8 @@ async def test_a_console_looks_when_it_starts(
     await crash_console(bed, shell, ("one-way", "store", "verified"), watched=False)
     assert len(await bed.list_helpers()) == 1
     session = await sessions(home=tmp_path / "another", record=False)
-    told = "which no live injection needs; removed"
-    assert await session.wait_until(lambda: any(told in e.text for e in session.timeline.events), 30)
+    reported = "which no live injection needs; removed"
+    assert await session.wait_until(lambda: any(reported in e.text for e in session.timeline.events), 30)
 
     async def has_no_helpers() -> bool:  # the new console briefly runs helpers of its own
         return await bed.list_helpers() == []

@@ -46,32 +46,32 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 
 def record_changes(registry: Registry) -> list[tuple[Injection | None, Injection]]:
-    told: list[tuple[Injection | None, Injection]] = []
-    registry.elsewhere = lambda before, after, _: told.append((before, after))
-    return told
+    reported: list[tuple[Injection | None, Injection]] = []
+    registry.elsewhere = lambda before, after, _: reported.append((before, after))
+    return reported
 
 
 async def test_what_this_console_begins_is_nobody_elses(db: Database) -> None:
     journal = WatchedJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
-    told = record_changes(registry)
+    reported = record_changes(registry)
     await registry.begin(OWN_INJECTION)
-    assert told == []
+    assert reported == []
     assert registry.live == (OWN_INJECTION,)
 
 
 async def test_what_was_put_back_meanwhile_stays_back(db: Database) -> None:
     journal = LaggingJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
-    told = record_changes(registry)
+    reported = record_changes(registry)
     await registry.begin(OWN_INJECTION)
     await registry.read_journal()
-    assert (registry.live, told) == ((), [])
+    assert (registry.live, reported) == ((), [])
 
 
 async def test_what_another_process_began_is_told(db: Database) -> None:
     registry = Registry(Journal(db, "lab/1"))
-    told = record_changes(registry)
+    reported = record_changes(registry)
     await Journal(db, "lab/1").begin(OWN_INJECTION)
     await registry.read_journal()
-    assert [(before, after.id) for before, after in told] == [(None, OWN_INJECTION.id)]
+    assert [(before, after.id) for before, after in reported] == [(None, OWN_INJECTION.id)]

@@ -129,7 +129,7 @@ async def test_a_store_that_additional_load_has_slowed_is_released(bed: SimBed, 
 @pytest.mark.thorough
 async def test_a_pd_that_does_not_name_its_store_gets_the_warning(bed: SimBed, hand: Hand) -> None:
     def read_hold(world: Any) -> Any:
-        world.pd.schedule.slow_hold.is_told = False
+        world.pd.schedule.slow_hold.is_reported = False
         return world.pd.schedule.slow_hold.store
 
     async def is_held() -> bool:

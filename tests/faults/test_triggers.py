@@ -107,14 +107,14 @@ async def test_the_revert_starts_a_store_that_has_ended_itself(bed: SimBed, hand
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("kind", "entries", "told"),
+    ("kind", "entries", "reported"),
     [
         ("long-absence", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
         ("isolate-peers", 20, "have sent 12 snapshots so far, and tikv1 has applied 12"),
         ("long-absence", 100_000, "no snapshot was sent"),
     ],
 )
-def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, told: str) -> None:
+def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, reported: str) -> None:
     async def play() -> None:
         async with open_virtual_session(1) as session:
             await wait_for(session, 6)
@@ -126,7 +126,7 @@ def test_the_revert_says_whether_snapshots_were_sent(kind: str, entries: int, to
             await wait_for(session, 22)
             (revert,) = await session.operations.revert_injections([done[0].id], "the test")
             assert revert.outcome is Outcome.COMPLETE
-            assert told in revert.detail
+            assert reported in revert.detail
             assert (first.config[LIMIT_SETTING], last.config[LIMIT_SETTING]) == ("150000", "196608")
             await wait_for(session, 6)
             assert (("long-absence", "tikv1") in list_named(session)) == (entries == 20)

@@ -185,9 +185,9 @@ def evaluate_record_text(text: str) -> None:
         path = Path(folder, "a.jsonl")
         path.write_bytes(text.encode(errors="surrogatepass"))
         with contextlib.suppress(RecordError):
-            told = build_report(read_record(path), reveal=True)
-            assert "left_out" not in told, told["left_out"]
-            json.dumps(told)
+            reported = build_report(read_record(path), reveal=True)
+            assert "left_out" not in reported, reported["left_out"]
+            json.dumps(reported)
 
 
 def check_experiment_text(text: str) -> None:

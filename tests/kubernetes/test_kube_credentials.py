@@ -81,9 +81,9 @@ async def test_an_authority_may_have_comments_and_line_breaks(client: str, front
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
 async def test_a_proxy_gets_its_login(client: str, front: LoginServer, scheme: str) -> None:
     assert await send(client, front, TOKEN, {"proxy-url": await front.start_proxy(scheme)}) == ([BEARER], False)
-    told = b"".join(front.proxied)
-    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in told
-    assert b"Bearer" not in told
+    reported = b"".join(front.proxied)
+    assert (b"\2me\x09pass@word" if scheme == "socks5" else base64.b64encode(b"me:pass@word")) in reported
+    assert b"Bearer" not in reported
 
 
 async def test_the_certificate_is_checked_for_another_name(client: str, front: LoginServer) -> None:

@@ -104,7 +104,7 @@ def test_a_secret_of_digits_leaves_json_whole(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr("console.model.text._KNOWN_SECRETS", set())
     register_secret("5432")
     line = '{"t": 5432, "n": 95432.5, "m":5432, "said": "pin 5432 was given, port: 5432"}'
-    told = redact_known_secrets(line)
-    assert json.loads(told) == {
+    reported = redact_known_secrets(line)
+    assert json.loads(reported) == {
         "t": 5432, "n": 95432.5, "m": 5432, "said": "pin [redacted] was given, port: [redacted]",
     }  # fmt: skip

@@ -31,16 +31,16 @@ def test_what_is_spoken(api: str, least: str | None, spoken: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("told", "why"),
+    ("reported", "why"),
     [
         ({}, "no Docker engine"),
         ({"ApiVersion": "soon"}, "no Docker engine"),
         ({"ApiVersion": "1.30", "Version": "17.06"}, "17.06.*1.30.*1.40"),
     ],
 )
-def test_what_cannot_be_spoken_to(told: dict[str, Any], why: str) -> None:
+def test_what_cannot_be_spoken_to(reported: dict[str, Any], why: str) -> None:
     with pytest.raises(EngineError, match=why):
-        choose_version(told)
+        choose_version(reported)
 
 
 @parametrize_first_quick("name", sorted(ENGINE_PROFILES))

@@ -35,18 +35,18 @@ class Logs:
 async def test_it_is_said_once_and_the_next_container_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ycsb, "HEALTH_REPEAT_S", 0.01)
     client = replace(build_container("ycsb"), id="first", log_driver="none")
-    logs, told, seen, said = Logs("first"), asyncio.Event(), asyncio.Event(), list[tuple[bool, str]]()
+    logs, reported, seen, said = Logs("first"), asyncio.Event(), asyncio.Event(), list[tuple[bool, str]]()
 
     def emit(observation: Observation) -> None:
         if observation.kind == "source/ycsb":
             said.append((observation.data["ok"], observation.data.get("error", "")))
-            told.set()
+            reported.set()
         elif observation.kind == "line":
             seen.set()
 
     source = asyncio.create_task(YcsbSource(logs, lambda: client, Clock(), emit).run())
     async with asyncio.timeout(10):
-        await told.wait()
+        await reported.wait()
     reason = "its log driver is none (configured logging driver does not support reading)"
     assert said == [(False, f"the client's log cannot be read: {reason}")]
     client = replace(client, id="second")

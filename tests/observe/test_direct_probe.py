@@ -54,11 +54,11 @@ async def test_what_was_never_reached_at_its_own_address_is_not_told() -> None:
 @pytest.mark.parametrize("name", ["pd0", "tikv0"])
 async def test_an_idle_connection_that_ends_with_its_process_is_told_at_once(name: str) -> None:
     seen: list[Observation] = []
-    told = asyncio.Event()
+    reported = asyncio.Event()
 
     def emit(obs: Observation) -> None:
         seen.append(obs)
-        told.set()
+        reported.set()
 
     held: list[asyncio.StreamWriter] = []
     open_ = asyncio.Event()
@@ -76,7 +76,7 @@ async def test_an_idle_connection_that_ends_with_its_process_is_told_at_once(nam
     server.close()
     for writer in held:
         writer.transport.abort()
-    await asyncio.wait_for(told.wait(), 5)
+    await asyncio.wait_for(reported.wait(), 5)
     task.cancel()
     assert (seen[0].src, seen[0].kind, seen[0].data["error"]) == (name, "tcp", "RemoteProtocolError")
 
@@ -139,7 +139,7 @@ async def test_where_a_held_connection_gets_no_answer_a_fresh_one_says_at_which_
 
 async def test_once_a_new_idle_connection_is_held_the_death_before_it_is_over() -> None:
     """A RESET that never ended would turn the next late answer into an incident."""
-    told: asyncio.Queue[Observation] = asyncio.Queue()
+    reported: asyncio.Queue[Observation] = asyncio.Queue()
     held: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
 
     async def hold(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -150,13 +150,15 @@ async def test_once_a_new_idle_connection_is_held_the_death_before_it_is_over() 
 
     server = await asyncio.start_server(hold, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
-    reach = DirectProbe("tikv0", "/status", lambda: f"http://127.0.0.1:{port}", lambda: None, Clock(), told.put_nowait)
+    reach = DirectProbe(
+        "tikv0", "/status", lambda: f"http://127.0.0.1:{port}", lambda: None, Clock(), reported.put_nowait
+    )
     task = asyncio.create_task(reach.watch_idle_connection())
     first = await asyncio.wait_for(held.get(), 10)
     server.close()
     first.transport.abort()
-    assert "error" in (await asyncio.wait_for(told.get(), 10)).data
+    assert "error" in (await asyncio.wait_for(reported.get(), 10)).data
     server = await asyncio.start_server(hold, "127.0.0.1", port)
-    assert (await asyncio.wait_for(told.get(), 10)).data["status"] == 200
+    assert (await asyncio.wait_for(reported.get(), 10)).data["status"] == 200
     task.cancel()
     server.close()

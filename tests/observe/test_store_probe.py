@@ -13,14 +13,14 @@ from .test_probe import answer_ok, run_server
 
 async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
     """With the usual period of a quarter second, the probe would count as stale, and every fault would be refused."""
-    told: list[Observation] = []
+    reported: list[Observation] = []
     clock, pace = Clock(), Pace(lambda: 3)
     async with run_server(answer_ok) as url:
-        health = HealthReporter("probes", told.append, clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
-        probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, told.append, health, pace=pace)
+        health = HealthReporter("probes", reported.append, clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
+        probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
         probe._reach.answers = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_answer("tikv0", {"status": 200, "rtt_ms": 1.0})
         await probe.ask_status()
-    said = next(o for o in told if o.kind == "source/probes")
+    said = next(o for o in reported if o.kind == "source/probes")
     assert said.data == {"ok": True, "period_s": PERIODS[RepeatedQuestion.PUBLISHED_PORT].calm}

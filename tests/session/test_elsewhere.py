@@ -52,7 +52,7 @@ class LocalSession:
     actor: Actor
     theirs: Journal
     recording: Recording
-    told: EventSink
+    reported: EventSink
     timing: DetectionTiming
 
     def list_recorded(self) -> list[Observation]:
@@ -66,7 +66,7 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
     lab = cast(DockerLab, SimpleNamespace(id=LAB_ID, platform="docker", own_platform=None))
     actor = Actor(lab, ours, Policy("tester", "console a"), clock=lambda: NOW)
     recording = Recording(tmp_path / "records", "lab", {"started_at": "x"}, megabytes=1)
-    told, timing = EventSink(), DetectionTiming()
+    reported, timing = EventSink(), DetectionTiming()
     components = SimpleNamespace(
         actor=actor,
         clock=SimpleNamespace(now=lambda: NOW, wall=time.time, speed=1.0),
@@ -78,11 +78,11 @@ async def here(tmp_path: Path) -> AsyncIterator[LocalSession]:
         Diagnoser(lambda: NOW, lambda: None, lambda _: None),
         None,
         SimpleNamespace(listeners=[]),
-        Sinks(told, RecordSink(recording)).tell,
+        Sinks(reported, RecordSink(recording)).emit,
         lambda: None,
     )
     operations.list_faults()
-    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, told, timing)
+    yield LocalSession(operations, actor, Journal(theirs, LAB_ID), recording, reported, timing)
     await ours.close()
     await theirs.close()
 
@@ -121,7 +121,7 @@ async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here:
     await here.theirs.move(theirs, InjectionEvent.RECOVERED, "put back")
     await here.actor.refresh()
     await here.actor.refresh()
-    (begun,) = [e for e in here.told.events if isinstance(e, RevertBegun)]
+    (begun,) = [e for e in here.reported.events if isinstance(e, RevertBegun)]
     assert begun.reason == "its console is gone, so the watchdog reverts it"
     seen = here.list_recorded()
     assert [(o.src, o.kind) for o in seen] == [(LAB, k) for k in ("inject", "injected", "revert", "reverted")]
@@ -133,19 +133,19 @@ async def test_it_stands_where_it_was_begun(here: LocalSession) -> None:
     """The fault is dated from its begin, not from its discovery up to a beat later."""
     await here.theirs.begin(build_injection(began_ago=5.0))
     await here.actor.refresh()
-    (told,) = [e for e in here.told.events if isinstance(e, Injected)]
-    assert told.elsewhere
-    assert told.t == NOW
-    assert told.began < NOW - 4.9
+    (reported,) = [e for e in here.reported.events if isinstance(e, Injected)]
+    assert reported.elsewhere
+    assert reported.t == NOW
+    assert reported.began < NOW - 4.9
     timing = here.operations._timing
     timing.update(here.actor.injections, (), None, Cluster())
-    assert timing.list_fault_marks() == [(told.began, "fault")]
+    assert timing.list_fault_marks() == [(reported.began, "fault")]
 
 
 async def test_what_was_over_before_we_looked_is_history(here: LocalSession) -> None:
     await here.theirs.begin(build_injection(state=InjectionState.REVERTED))
     await here.actor.refresh()
-    assert here.told.events == []
+    assert here.reported.events == []
     assert here.actor.injections == ()
 
 

@@ -67,15 +67,15 @@ class Hands:
 class Kept:
     """A fake session that keeps its events and starts what is due."""
 
-    told: list[SessionEvent] = field(default_factory=list)
+    reported: list[SessionEvent] = field(default_factory=list)
     work: list[Coroutine[Any, Any, object]] = field(default_factory=list)
     begun: list[str] = field(default_factory=list)
 
     def now(self) -> float:
         return 7.0
 
-    def tell(self, event: SessionEvent) -> None:
-        self.told.append(event)
+    def emit(self, event: SessionEvent) -> None:
+        self.reported.append(event)
 
     def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
         due, self.work = self.work, []
@@ -87,7 +87,7 @@ class Kept:
 
     @property
     def notes(self) -> list[tuple[str, str]]:
-        return [(e.tone, e.text) for e in self.told if isinstance(e, Noted)]
+        return [(e.tone, e.text) for e in self.reported if isinstance(e, Noted)]
 
 
 @pytest.fixture
@@ -117,7 +117,7 @@ async def run_beats(
     monkeypatch.setattr(keeping, "asyncio", SimpleNamespace(sleep=count_beat))
     with pytest.raises(asyncio.CancelledError):
         await keeper.run(kept)
-    assert done(), f"not within {MAX_BEATS} beats; told: {kept.told}"
+    assert done(), f"not within {MAX_BEATS} beats; told: {kept.reported}"
 
 
 async def find_owner(db: Database) -> str | None:
@@ -176,7 +176,7 @@ async def test_what_earlier_consoles_left_is_put_back(db: Database) -> None:
     await mine.revert_leftovers(kept)
     assert hands.reverted == ["old"]
     assert kept.notes == [("warn", "reverting 1 injection of an earlier console")]
-    assert [e.result.injection for e in kept.told if isinstance(e, Reverted)] == ["old"]
+    assert [e.result.injection for e in kept.reported if isinstance(e, Reverted)] == ["old"]
 
 
 async def test_who_only_looks_puts_nothing_back(db: Database) -> None:
@@ -186,7 +186,7 @@ async def test_who_only_looks_puts_nothing_back(db: Database) -> None:
     await looking.claim_lease()
     await looking.revert_leftovers(kept)
     await looking.sweep_leftovers(kept)
-    assert (hands.reverted, kept.told) == ([], [])
+    assert (hands.reverted, kept.reported) == ([], [])
     assert hands.refreshed == 1
 
 
@@ -212,7 +212,7 @@ async def test_a_lease_is_renewed(db: Database, monkeypatch: pytest.MonkeyPatch)
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)  # as if the lease had expired
     await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 1)
     assert await find_owner(db) == OWN_CONSOLE
-    assert kept.told == []
+    assert kept.reported == []
 
 
 async def test_the_journal_is_read_when_somebody_else_has_written(

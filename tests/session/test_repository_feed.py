@@ -25,8 +25,8 @@ class FeedSession:
     def __init__(self, db: Database | None, *, embedded: bool = False, hidden: bool = False) -> None:
         clock = SimpleNamespace(now=lambda: 110.0, wall=lambda: WALL_OFFSET + 110.0, speed=1.0)
         parts = cast(SessionResources, SimpleNamespace(db=db, database=db, clock=clock, embedded=embedded))
-        self.told: list[SessionEvent] = []
-        self.feed = RepositoryFeed(parts, self.told.append, lambda: hidden)
+        self.reported: list[SessionEvent] = []
+        self.feed = RepositoryFeed(parts, self.reported.append, lambda: hidden)
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ async def test_every_running_console_is_told_once(db: Database) -> None:
     for session in sessions:
         await session.feed.report_new_events()
         await session.feed.report_new_events()
-        assert session.told == [Noted(105.0, "github", "ann/shop: ci failed (ann)", "warn")]
+        assert session.reported == [Noted(105.0, "github", "ann/shop: ci failed (ann)", "warn")]
 
 
 async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Database) -> None:

@@ -45,10 +45,10 @@ NOTE_EVENT = Noted(1.0, "console", "so it is", "info")
 class ListeningSink:
     """A sink that keeps its events."""
 
-    told: list[SessionEvent] = field(default_factory=list)
+    reported: list[SessionEvent] = field(default_factory=list)
 
     def take(self, event: SessionEvent) -> None:
-        self.told.append(event)
+        self.reported.append(event)
 
 
 class Broken:
@@ -69,8 +69,8 @@ def test_a_failing_sink_stops_nobody(logged: pytest.LogCaptureFixture) -> None:
     sinks = Sinks(before, Broken())
     sinks.add_sink(after)
     for event in (NOTE_EVENT, Reverted(2.0, KILL_REVERT)):
-        sinks.tell(event)
-    assert before.told == after.told == [NOTE_EVENT, Reverted(2.0, KILL_REVERT)]
+        sinks.emit(event)
+    assert before.reported == after.reported == [NOTE_EVENT, Reverted(2.0, KILL_REVERT)]
     (said,) = logged.records
     assert "the sink Broken failed" in said.getMessage(), "once, not at every event"
     assert said.exc_info is not None

@@ -53,7 +53,7 @@ class TicketSession:
     db: Database
     now: float = 110.0
     seen: list[DiagnosedIncident] = field(default_factory=list)
-    told: list[SessionEvent] = field(default_factory=list)
+    reported: list[SessionEvent] = field(default_factory=list)
 
     actor: Any = None
 
@@ -67,7 +67,7 @@ class TicketSession:
             ),
         )  # fmt: skip
         self.ticket_book = Tickets(self.db, "lab/1", "ann")
-        self.keeper = TicketKeeper(parts, self.ticket_book, lambda: self.seen, self.told.append)
+        self.keeper = TicketKeeper(parts, self.ticket_book, lambda: self.seen, self.reported.append)
 
     async def update_tickets(self, *events: SessionEvent) -> tuple[Ticket, ...]:
         for event in events:
@@ -233,7 +233,7 @@ async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketS
     world.seen = [build_diagnosed_incident()]
     await world.keeper.write_tickets()
     await world.keeper.write_tickets()
-    (said,) = world.told
+    (said,) = world.reported
     assert isinstance(said, Noted)
     assert "tickets cannot be written" in said.text
     again = await Database.open_in(tmp_path)
@@ -250,7 +250,7 @@ async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
         broken.setattr(ticket_keeper, "identify_cause", lambda _: 1 / 0)
         await world.keeper.write_tickets()
         await world.keeper.write_tickets()
-    (said,) = world.told
+    (said,) = world.reported
     assert isinstance(said, Noted)
     assert "ZeroDivisionError" in said.text
     assert len(await world.update_tickets()) == 1
@@ -264,8 +264,8 @@ async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(w
     world.seen = [build_diagnosed_incident(over=105.0)]
     await world.update_tickets()
     again = TicketSession(world.db, now=2000.0)
-    told = await again.keeper.describe_earlier_tickets(build_diagnosed_incident("i9"))
-    assert told == (
+    reported = await again.keeper.describe_earlier_tickets(build_diagnosed_incident("i9"))
+    assert reported == (
         "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 90 %",
     )
     back = replace(
@@ -277,6 +277,6 @@ async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(w
     assert await again.keeper.describe_earlier_tickets(back) == (
         "tikv1 exited: the same for the 2. time since 1970-01-01 02:48",
     )
-    text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), told).text
+    text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), reported).text
     assert "EARLIER INCIDENTS LIKE IT" in text
     assert "x1" not in text

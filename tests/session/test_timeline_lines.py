@@ -10,11 +10,11 @@ from tests.ui.playing import play
 @pytest.mark.thorough
 def test_a_death_is_one_line_and_its_effects_follow_while_the_fault_lasts() -> None:
     view = play(4, "kill tikv1", 26)[-1]
-    told = [event.text for event in view.timeline if event.t > view.timer.zero]
+    reported = [event.text for event in view.timeline if event.t > view.timer.zero]
     assert view.active
-    assert told[:2] == ["tikv1 exited with code 137", "clients stall"]
-    assert sorted(text.split()[0] for text in told[2:]) == ["PD", "clients", "tikv1's"], told
-    assert max(map(len, told)) <= 46, "the room beside pane 3 at 120 columns"
+    assert reported[:2] == ["tikv1 exited with code 137", "clients stall"]
+    assert sorted(text.split()[0] for text in reported[2:]) == ["PD", "clients", "tikv1's"], reported
+    assert max(map(len, reported)) <= 46, "the room beside pane 3 at 120 columns"
 
 
 @pytest.mark.thorough

@@ -138,7 +138,7 @@ class WorldRecorder(_WorldProcess[CheckState]):
 
     def __init__(self, lab: WorldLab, db: Database, config: CheckConfig) -> None:
         oracle_clients = OracleClients(WorldRawClient(lab), _WorldTimestampClient(lab))
-        super().__init__(lambda tell: CheckProcess(config, lab, db, tell, WorldRawClient(lab), oracle_clients))
+        super().__init__(lambda emit: CheckProcess(config, lab, db, emit, WorldRawClient(lab), oracle_clients))
 
     async def follow_states(self) -> AsyncIterator[CheckState]:
         """Yield its states until it has ended."""
@@ -151,4 +151,4 @@ class WorldLoad(_WorldProcess[OwnLoadState]):
 
     def __init__(self, lab: WorldLab, db: Database, config: LoadConfig) -> None:
         start_second = partial(WorldLoad, lab, db)
-        super().__init__(lambda tell: OwnLoadProcess(config, lab, db, tell, WorldRawClient(lab), start_second))
+        super().__init__(lambda emit: OwnLoadProcess(config, lab, db, emit, WorldRawClient(lab), start_second))

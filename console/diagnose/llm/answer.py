@@ -69,7 +69,7 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     if cited - given:
         doubts.append("cites evidence that does not exist")
     named = (raw.component, *(h.component for h in raw.hypotheses))
-    if any(_find_component(part, bundle) is None for told in named for part in told.split(",")):
+    if any(_find_component(part, bundle) is None for names in named for part in names.split(",")):
         doubts.append("names a component that does not exist")
     if not cited & given:
         doubts.append("cites no evidence")

@@ -15,7 +15,7 @@ from statistics import median
 
 from console.diagnose.client_words import describe_client_stats
 from console.diagnose.commands import KnownComponent, find_component
-from console.model.client_stats import build_client_stats, find_telling_round
+from console.model.client_stats import build_client_stats, find_shown_round
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
 from console.model.component_health import list_plain_servers
@@ -207,7 +207,7 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, 
     since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
     by_servers = " by the servers' counters, which cannot show a stall," if cluster.workload.by_stores else ""
     lines.add_evidence(f"throughput in ops/s{by_servers}{_format_usual(usual_ops)}, last intervals: {since}")
-    if find_telling_round(cluster) is not None or cluster.workload.by_stores:
+    if find_shown_round(cluster) is not None or cluster.workload.by_stores:
         lines.add_evidence(describe_client_stats(build_client_stats(cluster, zero, None), is_open=True))
     for name in sorted(cluster.instances, key=natural_sort_key):
         stats = cluster.instances[name].stats

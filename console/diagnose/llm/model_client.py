@@ -229,8 +229,8 @@ class ModelClient:
                     await look(call.name, call.arguments) if looked <= self.settings.looks else "no more looks are left"
                 )
                 yield ModelLook(call.name, call.arguments, line)
-                told = fence_text(fence, line)
-                results.append({"type": "tool_result", "tool_use_id": call.id, "content": told})
+                fenced = fence_text(fence, line)
+                results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced})
             said_so_far = [block.build_request_block() for block in message.blocks.values()]
             turns = [{"role": "assistant", "content": said_so_far}, {"role": "user", "content": results}]
             asked["messages"] = [*asked["messages"], *turns]

@@ -219,7 +219,7 @@ async def run_experiment(
     experiment: Experiment,
     home: Path,
     db: Database,
-    tell: StepListener,
+    emit: StepListener,
     run_id: str = "",
     seen: SampleListener = lambda _: None,
     watched_since: float | None = None,
@@ -248,7 +248,7 @@ async def run_experiment(
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
                     await audit.append(db, "experiment", "approval", approval)
-                return await _run_and_store(context, session, experiment, folder, db, tell, began, seen, repeats)
+                return await _run_and_store(context, session, experiment, folder, db, emit, began, seen, repeats)
         finally:
             await context.close_toolkit()
     except BaseException as error:
@@ -272,7 +272,7 @@ async def _run_and_store(
     experiment: Experiment,
     folder: Path,
     db: Database,
-    tell: StepListener,
+    emit: StepListener,
     began: float,
     seen: SampleListener,
     repeats: str,
@@ -283,7 +283,7 @@ async def _run_and_store(
 
     def report_step(what: str, detail: str) -> None:
         session.report_act(f"experiment: {what}{': ' + clean_line(detail, 300) if detail else ''}")
-        tell(what, detail)
+        emit(what, detail)
 
     execution = Execution(experiment, context, report_step, seen)
     execution.state.minor_failures += [
@@ -338,7 +338,7 @@ async def _run_and_store(
         "run",
         {"id": run.id, "title": experiment.title, "status": run.status, "rollback": run.rollback},
     )
-    session.tell(RunEnded(session.now(), run))
+    session.emit(RunEnded(session.now(), run))
     if run.rollback is not Outcome.COMPLETE or run.status is Status.REJECTED:
         await escalate_run(db, session.lookups.tickets.lab, folder, run)
     return run

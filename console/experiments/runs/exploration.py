@@ -109,10 +109,10 @@ def name_failure(run: Run) -> str:
 
 
 class Exploration:
-    """One exploration in a session. `tell` hears each step, and `tell_run` each run that has ended."""
+    """One exploration in a session. `emit` hears each step, and `emit_run` each run that has ended."""
 
     def __init__(
-        self, plan: ExplorationPlan, session: Session, home: Path, tell: StepListener, tell_run: Callable[[Run], None]
+        self, plan: ExplorationPlan, session: Session, home: Path, emit: StepListener, emit_run: Callable[[Run], None]
     ) -> None:
         actor = session.resources.actor
         assert actor is not None, "an exploration needs something to act through"
@@ -120,8 +120,8 @@ class Exploration:
         self._session = session
         self._actor = actor
         self._home = home
-        self._tell = tell
-        self._tell_run = tell_run
+        self._emit = emit
+        self._emit_run = emit_run
         self._result = ExplorationResult()
         self._began = session.now()
         self._watched_since = self._began  # A crash between two runs counts for the second.
@@ -194,7 +194,7 @@ class Exploration:
                 if instance.service in crashed and not instance.running:
                     await self._actor.record_action("explore-start", component=instance.service, run=run.id)
                     await lab.at_host(instance.host).repair_instance("start", instance)
-                    self._tell("started", f"{instance.service}, which had crashed")
+                    self._emit("started", f"{instance.service}, which had crashed")
         except PlatformError as error:
             raise _StoppedError(f"a server that had crashed could not be started: {error}") from error
 
@@ -220,18 +220,18 @@ class Exploration:
         assert isinstance(experiment, Experiment), experiment
         if reason := check_budget(budget, result.spent, experiment):
             raise _StoppedError(reason)
-        self._tell(name, describe_schedule(schedule))
+        self._emit(name, describe_schedule(schedule))
         states: list[RunState] = []
         db = session.resources.database
         run = await run_experiment(
-            session, experiment, self._home, db, self._tell, run_id, states.append, self._watched_since
+            session, experiment, self._home, db, self._emit, run_id, states.append, self._watched_since
         )
         if run.marks:
             self._watched_since = run.marks[-1].t
         await asyncio.to_thread(path.write_text, yaml.safe_dump(data, sort_keys=False), "utf-8")
         since = self._began + result.spent.time_s
         result.spent += calculate_spending(states[0], since, session.now(), budget.slo, session.resources.clock.speed)
-        self._tell_run(run)
+        self._emit_run(run)
         return run
 
     def _choose_oracles(self) -> Sequence[Oracle]:

@@ -36,13 +36,13 @@ class RehearsedStep:
 
 
 class Rehearsal:
-    """The rehearsal of one experiment in one session. `tell(what, message)` is called at every step."""
+    """The rehearsal of one experiment in one session. `emit(what, message)` is called at every step."""
 
-    def __init__(self, session: Session, experiment: Experiment, db: Database, tell: StepListener) -> None:
+    def __init__(self, session: Session, experiment: Experiment, db: Database, emit: StepListener) -> None:
         self._session = session
         self._experiment = experiment
         self._db = db
-        self._tell = tell
+        self._emit = emit
         actor = session.resources.actor
         assert actor is not None, "a rehearsal needs something to act through"
         self._actor = actor
@@ -89,7 +89,7 @@ class Rehearsal:
         if refusal := await self._check_widening():
             return refusal
         e = self._experiment
-        self._tell("steady state", f"measured for {e.baseline_s:g} s")
+        self._emit("steady state", f"measured for {e.baseline_s:g} s")
         view = self._session.view
         samples = []
         end = self._session.now() + e.baseline_s
@@ -132,18 +132,18 @@ class Rehearsal:
         try:
             done = await context.inject(self._build_request(step))
             if isinstance(done, Refusal):
-                self._tell("refused", f"{step.name}: {done.code}: {done.reason}")
+                self._emit("refused", f"{step.name}: {done.code}: {done.reason}")
                 return _replace_fields(planned, refusal=done)
-            self._tell("injected", f"{step.kind} on {', '.join(i.component for i in done)}")
+            self._emit("injected", f"{step.kind} on {', '.join(i.component for i in done)}")
             await self._sleep(hold_s)
         finally:
             first = await context.revert("the rehearsal of its step is over")
-        self._tell("put back", f"{find_worst_outcome(first)}: {_describe_results(first)}")
+        self._emit("put back", f"{find_worst_outcome(first)}: {_describe_results(first)}")
         # The injection of a restart has nothing to revert; its revert is still called, and returns at once.
         before = await self._lab.take_snapshot()
         second = await context.revert("the rehearsal repeats the revert")
         changed = list_differences(before, await self._lab.take_snapshot())
-        self._tell(
+        self._emit(
             "put back again",
             f"changed {', '.join(changed)}" if changed else f"{find_worst_outcome(second)}: it changed nothing",
         )

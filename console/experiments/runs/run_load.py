@@ -32,10 +32,10 @@ async def needs_own_load(session: Session, experiment: Experiment) -> bool:
     return not is_serving_load(session.view().cluster)
 
 
-async def start_own_load(session: Session, tell: Callable[[str, str], None]) -> Refusal | None:
+async def start_own_load(session: Session, emit: Callable[[str, str], None]) -> Refusal | None:
     """Start the load, and wait for its first second."""
     try:
-        tell("load", await session.own_load.start(LoadRequest()))
+        emit("load", await session.own_load.start(LoadRequest()))
     except LoadRefusedError as error:
         return Refusal(NO_LOAD, f"the run needs a load, and the console's own cannot start: {error}")
     await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, MAX_WARM_UP_S)

@@ -275,13 +275,13 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
     for name in sorted({*cluster.stores, *cluster.instances}, key=natural_sort_key):
         store = cluster.stores.get(name)
         box = cluster.instances.get(name)
-        told = (
+        facts = (
             [f"version {store.pd.version}"] if store is not None and store.pd is not None and store.pd.version else []
         )
         if box is not None and box.image:
-            told.append(f"image {box.image}")
-        if told:
-            found.append(f"{name}: {', '.join(told)}")
+            facts.append(f"image {box.image}")
+        if facts:
+            found.append(f"{name}: {', '.join(facts)}")
     return [Fact(format_list(found) or "The running versions are not known.", format_live_source("PD and the engine"))]
 
 

@@ -49,8 +49,8 @@ def find_asked_heading(words: Sequence[str]) -> str | None:
     asked = set(normalize_words(" ".join(words)).split())
     for section in manual_index.list_sections(QUESTIONS_PAGE):
         for wording in section.title.split(", "):
-            telling = set(normalize_words(" ".join(parse_question(wording, None).words)).split())
-            if len(telling) > 1 and telling <= asked <= {*telling, *normalize_words(section.text).split()}:
+            topic_words = set(normalize_words(" ".join(parse_question(wording, None).words)).split())
+            if len(topic_words) > 1 and topic_words <= asked <= {*topic_words, *normalize_words(section.text).split()}:
                 return section.title
     return None
 

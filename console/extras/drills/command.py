@@ -69,7 +69,7 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
         if session.resources.recording is not None:
             records.append(str(session.resources.recording.path))
         for line in address.format_client_lines():
-            session.tell(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
+            session.emit(Noted(0.0, "simulated", line))  # for the tools of the learner's second terminal
         if session.live is not None and session.view().disarmed:  # by the kill switch in an earlier drill
             await session.live.arm("another drill")
 

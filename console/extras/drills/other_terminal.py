@@ -105,9 +105,9 @@ def send_request(home: Path, request: DrillRequest) -> DrillReply:
     deadline = time.monotonic() + REPLY_TIMEOUT_S
     while time.monotonic() < deadline:
         if reply_path.exists():
-            told = msgspec.json.decode(text_file.read_file(reply_path, caps.OWN_FILE), type=DrillReply)
+            reply = msgspec.json.decode(text_file.read_file(reply_path, caps.OWN_FILE), type=DrillReply)
             reply_path.unlink(missing_ok=True)
-            return told
+            return reply
         time.sleep(CHECK_PERIOD_S / 2)
     (folder / f"asked-{name}.json").unlink(missing_ok=True)
     raise NoDrillError(f"the drill did not answer within {REPLY_TIMEOUT_S:g} s")

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from .lesson import Lesson
 
 
-_TELLING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
-_TELLING_WORDS = tuple(WORDING_BY_ACTION[action][0] for action in _TELLING_ACTIONS)
+_REVEALING_ACTIONS = ("pause", "unpause", "disconnect", "connect", "update")
+_REVEALING_WORDS = tuple(WORDING_BY_ACTION[action][0] for action in _REVEALING_ACTIONS)
 
 
 def _remove_engine_details(view: View) -> View:
@@ -36,7 +36,7 @@ def _remove_engine_details(view: View) -> View:
         name: structs.replace(c, state="running" if c.state == "paused" else c.state, networks=None)
         for name, c in view.cluster.instances.items()
     }
-    events = tuple(e for e in view.timeline if not (e.source == DOCKER and any(w in e.text for w in _TELLING_WORDS)))
+    events = tuple(e for e in view.timeline if not (e.source == DOCKER and any(w in e.text for w in _REVEALING_WORDS)))
     return replace(view, cluster=structs.replace(view.cluster, instances=instances), timeline=events)
 
 

@@ -64,7 +64,7 @@ async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) ->
 
 
 async def build_lab(
-    record: ScratchRecord, tell: ProgressListener = lambda _: None, timeout_s: float = READY_TIMEOUT_S
+    record: ScratchRecord, emit: ProgressListener = lambda _: None, timeout_s: float = READY_TIMEOUT_S
 ) -> ScratchRecord:
     """Replace whatever there is of a lab by new servers, and wait until they can take a fault.
 
@@ -76,7 +76,7 @@ async def build_lab(
     record = write_record(replace(record, instances=await host.start_servers(record)))
     pd = PdClient(use_fixed_members(record.pd_urls))
     try:
-        await _wait_until_ready(record, pd, tell, timeout_s)
+        await _wait_until_ready(record, pd, emit, timeout_s)
         if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
             named = join_words(unknown[:MAX_NAMED_KEYS])
             raise PlatformError(f"the servers do not know the setting {named}; correct or remove it")
@@ -86,14 +86,14 @@ async def build_lab(
     return write_record(replace(record, versions=versions, is_ready=True))
 
 
-async def _wait_until_ready(record: ScratchRecord, pd: PdClient, tell: ProgressListener, timeout_s: float) -> None:
+async def _wait_until_ready(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
     host = get_host(record)
     deadline = read_loop_time() + timeout_s
-    told = ""
+    reported = ""
     while missing := await advance_lab(pd, record.spec):
-        if missing != told:
-            tell(missing)
-            told = missing
+        if missing != reported:
+            emit(missing)
+            reported = missing
         if ended := await host.list_ended(record):
             outputs = await host.read_outputs(record, ended[0], caps.LAST_OUTPUT.most_items)
             raise PlatformError(f"{ended[0]} has ended at its start: {explain_end(outputs)}")

@@ -322,9 +322,11 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
         for family in ("plain", "grey"):
             shares = seen[family]
             if shares["n"]:
-                told = ", ".join(f"{k.replace('_', ' ')} {shares[k]:.0%}" for k in ("component", "kind", "kind_of_two"))
+                reported = ", ".join(
+                    f"{k.replace('_', ' ')} {shares[k]:.0%}" for k in ("component", "kind", "kind_of_two")
+                )
                 lines.append(
-                    f"  {family}: {shares['n']}, {told}, detected after {shares['detect_median_s']} s (median)"
+                    f"  {family}: {shares['n']}, {reported}, detected after {shares['detect_median_s']} s (median)"
                 )
         lines.append(
             f"  false incidents: {seen['false']}, {seen['false_sure']} of them with a confidence above {CONFIDENT_FROM}"

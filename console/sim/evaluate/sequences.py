@@ -160,20 +160,20 @@ def run_sequence(seed: int) -> SequenceResult:
     for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
         near = [j for j in left if _is_about(j, step)]
         correct = [diagnosed for diagnosed in near if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault)]
-        told = next(iter(correct or near), None)
-        left = [j for j in left if j is not told]
-        is_named = told is not None and is_correct_diagnosis(told.diagnosis.fault, step.fault)
+        reported = next(iter(correct or near), None)
+        left = [j for j in left if j is not reported]
+        is_named = reported is not None and is_correct_diagnosis(reported.diagnosis.fault, step.fault)
         if step.act in _STATED_ACTS:
             limit_s = MAX_POLLED_ERROR_S if step.act in _SETTING_ACTS else MAX_START_ERROR_S
             kind = "stated"
-            is_right = is_named and told is not None and abs(told.incident.began - step.began) <= limit_s
+            is_right = is_named and reported is not None and abs(reported.incident.began - step.began) <= limit_s
         else:
             is_felt = _is_felt(step, steps[0].began, run.pipeline.cluster.workload.intervals)
             kind = "felt" if is_felt else "unfelt"
             is_right = is_named
         counts.update((kind, f"{kind}_right") if is_right else (kind,))
         if not is_right and kind != "unfelt":
-            mistakes.append(f"{step}: {_describe_incident(told) if told else 'no incident'}")
+            mistakes.append(f"{step}: {_describe_incident(reported) if reported else 'no incident'}")
     left = [j for j in left if not is_hold_of_pd(j, run.world)]
     renamed = [names for names in run.sure_names.values() if len(names) > 1]
     counts.update(without_cause=len(left), renamed=len(renamed))

@@ -6,7 +6,7 @@ import math
 from collections import Counter, deque
 
 from console.model.changed_copy import replace
-from console.model.client_stats import find_telling_round
+from console.model.client_stats import find_shown_round
 from console.model.cluster import Cluster, Interval
 from console.model.cluster_status import build_cluster_status
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
@@ -116,7 +116,7 @@ class Throughput(Pane):
 
     def _list_figures(self) -> list[Line]:
         """Return the present figures of the best source, the most important first."""
-        if (latest := find_telling_round(self.view.cluster)) is not None:
+        if (latest := find_shown_round(self.view.cluster)) is not None:
             return self._list_read_figures(latest)
         last = self._read_last_interval()
         state = find_load_state(self.view)
@@ -212,7 +212,7 @@ class Throughput(Pane):
         """Return the servers' count beside the own reads, why those are missing, or the client's connection errors."""
         cluster = self.view.cluster
         load = cluster.workload
-        if find_telling_round(cluster) is not None:
+        if find_shown_round(cluster) is not None:
             last = self._read_last_interval()
             if last is None or not last.count or not load.by_stores:
                 return [self._build_load_hint()]

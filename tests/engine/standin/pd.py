@@ -70,7 +70,7 @@ class Member:
     leaderless_since: float | None = None
     seen: dict[str, tuple[float, dict[str, Any]]] = {}
     stores: dict[int, dict[str, Any]] = {}
-    told = PdOrders()
+    reported = PdOrders()
 
     def hear(self, peer: str, line: Held) -> None:
         """Ask a peer for its state."""
@@ -84,7 +84,7 @@ class Member:
             if state["term"] > self.term or (state["term"] == self.term and self.leader is None):
                 self.term, self.leader = state["term"], state["leader"]
             if state["leader"] == state["name"] and state["term"] == self.term:
-                vars(self.told).update(state["told"])
+                vars(self.reported).update(state["told"])
         reachable = sorted([MEMBER_NAME, *near])
         if len(reachable) * 2 <= len(MEMBER_NAMES):
             self.leader, self.leaderless_since = None, None
@@ -109,7 +109,7 @@ class Member:
         alive = [i for i in ids if self.get_beat_age(self.stores[i]) < FAILOVER_S]
         if len(alive) * 2 <= len(ids):
             return {}
-        alive = [i for i in alive if i not in self.told.evicted] or alive
+        alive = [i for i in alive if i not in self.reported.evicted] or alive
         own = {r: ids[r % len(ids)] for r in range(REGION_COUNT)}
         return {r: i if i in alive else alive[r % len(alive)] for r, i in own.items()}
 
@@ -133,7 +133,7 @@ def _build_store(row: dict[str, Any], led: int) -> dict[str, Any]:
     store = {"id": row["id"], "address": address, "version": "8.5.5", "start_timestamp": row["start"],
              "last_heartbeat": row["beat_ns"], "node_state": 1,
              "state_name": "Up" if age < DISCONNECTED_S else "Disconnected"}  # fmt: skip
-    labels = THIS_MEMBER.told.labels.get(str(row["id"]), row.get("labels") or {})
+    labels = THIS_MEMBER.reported.labels.get(str(row["id"]), row.get("labels") or {})
     if labels:
         store["labels"] = [{"key": k, "value": v} for k, v in labels.items()]
     status: dict[str, Any] = {"capacity": "100GiB", "available": "90GiB", "region_count": REGION_COUNT, "slow_score": 1}
@@ -147,7 +147,7 @@ def _answer_query(path: str) -> Answer:
     if path == "/stores" or path.startswith("/stores?state=0"):
         rows = [_build_store(r, led.count(i)) for i, r in THIS_MEMBER.stores.items()]
         if "state=2" in path:
-            rows += [{"store": {**row, "state_name": "Tombstone"}} for row in THIS_MEMBER.told.tombstones]
+            rows += [{"store": {**row, "state_name": "Tombstone"}} for row in THIS_MEMBER.reported.tombstones]
         random.shuffle(rows)
         return 200, {"count": len(rows), "stores": rows}
     if path == "/members":
@@ -161,20 +161,29 @@ def _answer_query(path: str) -> Answer:
         "/leader": _build_member(THIS_MEMBER.leader),
         "/stats/region": {"count": REGION_COUNT, "store_leader_count": {str(i): led.count(i) for i in set(led)}},
         "/operators": [],
-        "/schedulers": [*balance, *THIS_MEMBER.told.shuffles, *([EVICT_SCHEDULER] if THIS_MEMBER.told.evicted else [])],
+        "/schedulers": [
+            *balance,
+            *THIS_MEMBER.reported.shuffles,
+            *([EVICT_SCHEDULER] if THIS_MEMBER.reported.evicted else []),
+        ],
         "/config/schedule": {**SCHEDULE_LIMITS, "max-store-down-time": "30m0s"},
         "/stores/limit": {
-            str(i): {**STORE_RATES, **THIS_MEMBER.told.rates.get(str(i), {})} for i in THIS_MEMBER.stores
+            str(i): {**STORE_RATES, **THIS_MEMBER.reported.rates.get(str(i), {})} for i in THIS_MEMBER.stores
         },
         "/config/replicate": {"max-replicas": 3, "enable-placement-rules": "true", "location-labels": ""},
-        "/config/rules": [{"group_id": "pd", "id": "default", "role": "voter", "count": 3}, *THIS_MEMBER.told.rules],
+        "/config/rules": [
+            {"group_id": "pd", "id": "default", "role": "voter", "count": 3},
+            *THIS_MEMBER.reported.rules,
+        ],
     }
     if found := re.fullmatch(r"/config/rules/group/([\w-]+)", path):
         return 200, [rule for rule in fixed["/config/rules"] if rule["group_id"] == found[1]]
     if (found := re.fullmatch(r"/store/(\d+)", path)) and int(found[1]) in THIS_MEMBER.stores:
         return 200, _build_store(THIS_MEMBER.stores[int(found[1])], led.count(int(found[1])))
-    if path == f"/scheduler-config/{EVICT_SCHEDULER}/list" and THIS_MEMBER.told.evicted:
-        return 200, {"store-id-ranges": {str(i): [{"start-key": "", "end-key": ""}] for i in THIS_MEMBER.told.evicted}}
+    if path == f"/scheduler-config/{EVICT_SCHEDULER}/list" and THIS_MEMBER.reported.evicted:
+        return 200, {
+            "store-id-ranges": {str(i): [{"start-key": "", "end-key": ""}] for i in THIS_MEMBER.reported.evicted}
+        }
     return (200, fixed[path]) if path in fixed else (404, "404 page not found\n")
 
 
@@ -185,59 +194,59 @@ def _transfer_leader(to: str) -> Answer:
 
 
 def _evict_leaders(store: int) -> Answer:
-    THIS_MEMBER.told.evicted = sorted({*THIS_MEMBER.told.evicted, store})
+    THIS_MEMBER.reported.evicted = sorted({*THIS_MEMBER.reported.evicted, store})
     return 200, "The scheduler has been applied to the store."
 
 
 def _set_shuffle(name: str, runs: bool) -> Answer:
-    THIS_MEMBER.told.shuffles = [s for s in THIS_MEMBER.told.shuffles if s != name] + [name] * runs
+    THIS_MEMBER.reported.shuffles = [s for s in THIS_MEMBER.reported.shuffles if s != name] + [name] * runs
     return 200, None
 
 
 def _stop_eviction(store: int) -> Answer:
-    if store not in THIS_MEMBER.told.evicted:
+    if store not in THIS_MEMBER.reported.evicted:
         return 404, "[PD:scheduler:ErrSchedulerNotFound]scheduler not found"
-    THIS_MEMBER.told.evicted = [i for i in THIS_MEMBER.told.evicted if i != store]
+    THIS_MEMBER.reported.evicted = [i for i in THIS_MEMBER.reported.evicted if i != store]
     return 200, None
 
 
 def _set_limits(seconds: int, limits: dict[str, float]) -> Answer:
     for name, value in limits.items():
-        THIS_MEMBER.told.limited[name.removeprefix("schedule.")] = (value, time.time() + seconds)
+        THIS_MEMBER.reported.limited[name.removeprefix("schedule.")] = (value, time.time() + seconds)
     return 200, "The ttl config is updated."
 
 
 def _set_rate(store: str, kind: str, rate: float) -> Answer:
-    THIS_MEMBER.told.rates.setdefault(store, {})[kind] = rate
+    THIS_MEMBER.reported.rates.setdefault(store, {})[kind] = rate
     return 200, "Set store limit successfully."
 
 
 def _add_rule(rule: dict[str, Any]) -> Answer:
-    THIS_MEMBER.told.rules = [r for r in THIS_MEMBER.told.rules if r["id"] != rule["id"]] + [rule]
+    THIS_MEMBER.reported.rules = [r for r in THIS_MEMBER.reported.rules if r["id"] != rule["id"]] + [rule]
     return 200, "Update rule successfully."
 
 
 def _remove_rule(name: str) -> Answer:
-    THIS_MEMBER.told.rules = [r for r in THIS_MEMBER.told.rules if r["id"] != name]
+    THIS_MEMBER.reported.rules = [r for r in THIS_MEMBER.reported.rules if r["id"] != name]
     return 200, "Delete rule successfully."
 
 
 def _change_labels(store: str, changed: dict[str, str | None]) -> Answer:
-    known = THIS_MEMBER.told.labels.get(store, THIS_MEMBER.stores[int(store)].get("labels") or {})
-    THIS_MEMBER.told.labels[store] = {k: v for k, v in {**known, **changed}.items() if v is not None}
+    known = THIS_MEMBER.reported.labels.get(store, THIS_MEMBER.stores[int(store)].get("labels") or {})
+    THIS_MEMBER.reported.labels[store] = {k: v for k, v in {**known, **changed}.items() if v is not None}
     return 200, "The store's label is updated."
 
 
 def _remove_store(store: int) -> Answer:
     """Make a store a tombstone at once: a stand-in has no replica to move first."""
     row = THIS_MEMBER.stores.pop(store)
-    THIS_MEMBER.told.departed.append([store, row["start"]])
-    THIS_MEMBER.told.tombstones.append(_build_store(row, 0)["store"])  # PD keeps its labels and its start
+    THIS_MEMBER.reported.departed.append([store, row["start"]])
+    THIS_MEMBER.reported.tombstones.append(_build_store(row, 0)["store"])  # PD keeps its labels and its start
     return 200, "The store is set as Offline."
 
 
 def _remove_tombstones() -> Answer:
-    THIS_MEMBER.told.tombstones = []
+    THIS_MEMBER.reported.tombstones = []
     return 200, "Remove tombstone successfully."
 
 
@@ -317,17 +326,17 @@ def respond(method: str, path: str, headers: Any, body: Any) -> Answer:
             "name": MEMBER_NAME,
             "term": THIS_MEMBER.term,
             "leader": THIS_MEMBER.leader,
-            "told": vars(THIS_MEMBER.told),
+            "told": vars(THIS_MEMBER.reported),
         }
     if path == "/metrics":
         return 200, "".join(
-            f'pd_config_status{{type="{name}"}} {THIS_MEMBER.told.read_limit(name):g}\n' for name in SCHEDULE_LIMITS
+            f'pd_config_status{{type="{name}"}} {THIS_MEMBER.reported.read_limit(name):g}\n' for name in SCHEDULE_LIMITS
         )
     if path == "/standin/routes":
         return 200, {str(r): THIS_MEMBER.stores[i]["address"] for r, i in THIS_MEMBER.map_leaders().items()}
     if path == "/standin/beat":
         THIS_MEMBER.stores[body["id"]] = {**body, "beat_ns": time.time_ns()}
-        for store, start in THIS_MEMBER.told.departed:
+        for store, start in THIS_MEMBER.reported.departed:
             if THIS_MEMBER.stores.get(store, {}).get("start") == start:
                 THIS_MEMBER.stores.pop(store, None)
         return 200, [row["address"] for row in THIS_MEMBER.stores.values()]

@@ -142,8 +142,8 @@ def _answer_status(method: str, path: str, body: Any) -> Answer:
 
 
 def _send_beat(pd: Held) -> None:
-    told = {"id": STORE_ID, "address": STORE_ADDRESS, "start": START_TIME, "labels": STORE_LABELS}
-    STORE_ADDRESSES.update(pd.ask("/standin/beat", told))
+    reported = {"id": STORE_ID, "address": STORE_ADDRESS, "start": START_TIME, "labels": STORE_LABELS}
+    STORE_ADDRESSES.update(pd.ask("/standin/beat", reported))
 
 
 def _is_address_taken() -> bool:

@@ -70,7 +70,7 @@ class CampaignSession:
         self.notes.append(text)
 
     async def execute(
-        self, session: Any, e: Experiment, home: Path, db: Database, tell: Any, run_id: str, seen: Any
+        self, session: Any, e: Experiment, home: Path, db: Database, emit: Any, run_id: str, seen: Any
     ) -> Run:
         course = RunState(e)
         seen(course)

@@ -75,11 +75,11 @@ class Execution:
     approved: list[str] = field(default_factory=list)
 
     async def __call__(
-        self, session: Any, e: Experiment, home: Path, db: Any, tell: Any, *, seen: Callable[[RunState], None]
+        self, session: Any, e: Experiment, home: Path, db: Any, emit: Any, *, seen: Callable[[RunState], None]
     ) -> Run:
         self.asked.append(e.name)
         self.approved.append(e.approved_by)
-        tell("injected", "kill on \x1b[31mtikv1")
+        emit("injected", "kill on \x1b[31mtikv1")
         seen(RunState(e, samples=[Sample(6.0, "baseline", ops=100.0)], phase="fault"))
         self.while_running()
         if self.hold is not None:

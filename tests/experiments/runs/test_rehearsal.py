@@ -38,13 +38,13 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
     relax_deadlines(monkeypatch.setattr)
     session = await open_session(Options(sim=True, seed=3, speed=4, home=tmp_path))
     db = await Database.open(tmp_path / "console.db")
-    told: list[tuple[str, str]] = []
+    reported: list[tuple[str, str]] = []
     try:
         await session.start()
         assert await session.wait_until(lambda: bool(session.view().cluster.workload.intervals), 20)
         assert session.resources.actor is not None
         session.resources.actor._scheduler._pace = RevertPace(stable_s=0.4, poll_s=0.05)
-        rehearsal = Rehearsal(session, build_experiment(), db, lambda what, said: told.append((what, said)))
+        rehearsal = Rehearsal(session, build_experiment(), db, lambda what, said: reported.append((what, said)))
         for _ in range(4):  # on a busy machine the guard may refuse because monitoring is stale
             await session.wait_until(lambda: is_calm(session), 60)
             planned, theirs = await rehearsal.plan_steps()
@@ -53,7 +53,7 @@ async def test_each_step_is_reverted_twice(tmp_path: Path, monkeypatch: pytest.M
         assert (planned.refusal, len(planned.targets), choose_exit_code([planned, theirs])) == (None, 1, 0)
         assert "docker start" in planned.undo
         assert not session.view().injections
-        await _check_complete(rehearsal, told)
+        await _check_complete(rehearsal, reported)
         await _check_not_idempotent(session, rehearsal, monkeypatch)
         assert [r.action for r in await audit.read_rows(db)].count("rehearse") >= 2
         assert not session.resources.actor.live
@@ -78,13 +78,13 @@ async def run_rehearsal(rehearsal: Rehearsal, hold_s: float) -> list[RehearsedSt
     return done
 
 
-async def _check_complete(rehearsal: Rehearsal, told: list[tuple[str, str]]) -> None:
+async def _check_complete(rehearsal: Rehearsal, reported: list[tuple[str, str]]) -> None:
     done = await run_rehearsal(rehearsal, 2)
-    del told[:-4]  # drop the lines of refused attempts
+    del reported[:-4]  # drop the lines of refused attempts
     assert [(d.outcome, d.refusal) for d in done] == [(Outcome.COMPLETE, None), (None, None)], done
     assert choose_exit_code(done) == 0
-    assert [what for what, _ in told] == ["steady state", "injected", "put back", "put back again"]
-    assert told[-1][1] == "COMPLETE: it changed nothing"
+    assert [what for what, _ in reported] == ["steady state", "injected", "put back", "put back again"]
+    assert reported[-1][1] == "COMPLETE: it changed nothing"
 
 
 async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -98,8 +98,8 @@ def test_nothing_that_is_written_holds_one(tmp_path: Path) -> None:
     written |= {str(p): p.read_bytes() for p in home.rglob("*") if p.is_file()}
     assert any(name.endswith("console.db") for name in written)
     assert {"report.md", "report.json", "behaviour.jsonl"} <= {Path(name).name for name in written}
-    told = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
-    assert not told
+    reported = [(name, secret) for name, data in written.items() for secret in LEAKED_FORMS if secret.encode() in data]
+    assert not reported
 
 
 def test_what_stands_in_a_file_is_left_out_and_found_again() -> None:
@@ -129,7 +129,7 @@ async def test_a_dry_run_gives_no_leave_to_widen(tmp_path: Path) -> None:
     await db.close()
     with sqlite3.connect(tmp_path / "console.db") as connection:
         for n, dry in enumerate(["actions", ""]):
-            told = json.dumps({"chaos-console": {"dry": dry}})
+            reported = json.dumps({"chaos-console": {"dry": dry}})
             row = (
                 f"r{n}",
                 f"e{n}",
@@ -147,7 +147,7 @@ async def test_a_dry_run_gives_no_leave_to_widen(tmp_path: Path) -> None:
                 None,
                 None,
             )
-            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", told))
+            connection.execute(f"INSERT INTO runs VALUES ({', '.join('?' * 17)})", (*row, "", reported))
     db = await Database.open(tmp_path / "console.db")
     try:
         assert [await runs.is_confirmed(db, f"e{n}", 1) for n in (0, 1)] == [False, True]

@@ -44,8 +44,8 @@ async def test_questions_get_their_replies(tmp_path: Path) -> None:
     (tmp_path / EXCHANGE_FOLDER / "asked-damaged.json").write_text("{")
     said = [await asyncio.to_thread(send_request, tmp_path, DrillRequest("hint")) for _ in range(2)]
     assert [t.said for t in said] == ["look again", "there are no more hints"]
-    told = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
-    assert (told.said, told.sheet.points) == ("heard kill tikv1", 90)
+    reported = await asyncio.to_thread(send_request, tmp_path, DrillRequest("answer", "kill tikv1"))
+    assert (reported.said, reported.sheet.points) == ("heard kill tikv1", 90)
     assert read_sheet(tmp_path).points == 90
     serving.cancel()
     await asyncio.wait([serving])

@@ -32,9 +32,9 @@ async def test_what_stops_it_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch)
     await asyncio.wait({session._tasks[0]})
     await asyncio.sleep(0)
     session.seek(60)
-    told = [e for e in session.view().timeline if "cannot be shown beyond" in e.text]
-    assert [e.tone for e in told] == ["bad"]
-    assert "\x1b" not in told[0].text
+    reported = [e for e in session.view().timeline if "cannot be shown beyond" in e.text]
+    assert [e.tone for e in reported] == ["bad"]
+    assert "\x1b" not in reported[0].text
     assert session.view().now <= 5
     await session.close("the test is over")
 
@@ -52,8 +52,8 @@ async def test_a_record_longer_than_its_frames_is_shown_to_its_end(monkeypatch: 
 async def test_a_pause_of_years_is_passed_over_and_how_far_it_is_evaluated_is_told() -> None:
     ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, 9e7)]
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
-    told = session.view().playback
-    assert told is not None
-    assert "judged  0%" in "".join(text for row in build_playback_bar(told, 100) for text, _ in row)
+    reported = session.view().playback
+    assert reported is not None
+    assert "judged  0%" in "".join(text for row in build_playback_bar(reported, 100) for text, _ in row)
     await session._build_frames()
     assert session.ready == 9e7

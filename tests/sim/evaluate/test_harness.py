@@ -58,8 +58,8 @@ def test_right_wrong_missed_and_too_early() -> None:
 
 def test_a_planned_operation_may_be_noted_and_not_alarmed() -> None:
     case = build_case(ALL_SCENARIOS["pd-leader-moved"], "full", "target", 3)
-    told = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
-    assert score_flight(build_flight(case, told, target="pd0"), "data-plane").false_alarms == 0
+    reported = build_incident(1.0, "leader-transfer", "pd0", 0.9, "info")
+    assert score_flight(build_flight(case, reported, target="pd0"), "data-plane").false_alarms == 0
     alarmed = build_incident(1.0, "kill", "pd0", 0.9)
     assert score_flight(build_flight(case, alarmed, target="pd0"), "data-plane").false_alarms == 1
 
@@ -113,8 +113,8 @@ def test_another_name_for_the_same_seed_changes_no_physics() -> None:
 @pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
 def test_the_own_address_tells_a_cut_from_a_freeze(act: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
-    told = run_flight(EvalCase(act, act, "store", "full", "target", 6, 12.0, component="target", faults=(fault,)))
-    assert score_flight(told, "data-plane").right
+    reported = run_flight(EvalCase(act, act, "store", "full", "target", 6, 12.0, component="target", faults=(fault,)))
+    assert score_flight(reported, "data-plane").right
 
 
 @pytest.mark.thorough

@@ -41,8 +41,8 @@ async def test_a_flight_is_explained_by_the_model(monkeypatch: pytest.MonkeyPatc
         explained, bill = await model_diagnosis.diagnose_flights([crash, quiet], settings, FAULTS, lambda line: None)
     assert (bill.requests, bill.failures) == (1, 0)
     assert bill.tokens_in > 0
-    told = score_flight(explained[0], model_diagnosis.MODEL_MODE)
-    assert told.component_top1
+    reported = score_flight(explained[0], model_diagnosis.MODEL_MODE)
+    assert reported.component_top1
     assert explained[1].views[model_diagnosis.MODEL_MODE].incidents == ()
 
 
@@ -66,5 +66,5 @@ def test_the_json_has_what_the_model_took(monkeypatch: pytest.MonkeyPatch, capsy
     monkeypatch.setenv("ANTHROPIC_API_KEY", "not-a-key")
     monkeypatch.setattr(model_diagnosis, "diagnose_flights", diagnose)
     run(["eval", "--quick", "--blind", "--scenario", "store-crash", "--diagnostician", "anthropic", "--json"])
-    told = json.loads(capsys.readouterr().out)
-    assert told["model"] == {"asked": 3, "failed": 1, "tokens_in": 900, "tokens_out": 70}
+    reported = json.loads(capsys.readouterr().out)
+    assert reported["model"] == {"asked": 3, "failed": 1, "tokens_in": 900, "tokens_out": 70}

@@ -27,8 +27,14 @@ EXPECTED_KILL = ExpectedFault(("kill",), "tikv1", 10.0, 30.0)
 
 def build_incident(fault: str, component: str, began: float = 10.0, **more: Any) -> dict[str, Any]:
     second = [{"fault": f} for f in (fault, *more.pop("then", ()))]
-    told = {"began_s": began, "over_s": None, "confidence": 0.9, "severity": "critical", "detected_s": {"probe": began}}
-    return {"fault": fault, "component": component, "hypotheses": second, **told, **more}
+    reported = {
+        "began_s": began,
+        "over_s": None,
+        "confidence": 0.9,
+        "severity": "critical",
+        "detected_s": {"probe": began},
+    }
+    return {"fault": fault, "component": component, "hypotheses": second, **reported, **more}
 
 
 def score_incidents(
@@ -78,9 +84,9 @@ def test_a_record_in_which_nothing_happened_is_right_when_nothing_is_said() -> N
 )
 def test_an_expectation_that_cannot_be_used_is_one_line_that_names_the_file(tmp_path: Path, text: str) -> None:
     (tmp_path / "expected.toml").write_text(text)
-    with pytest.raises(ExpectationError, match=r"expected\.toml") as told:
+    with pytest.raises(ExpectationError, match=r"expected\.toml") as reported:
         read_expectations(tmp_path)
-    assert "\n" not in str(told.value)
+    assert "\n" not in str(reported.value)
 
 
 def test_one_incident_names_one_fault_only() -> None:
@@ -138,8 +144,8 @@ LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session")
 def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No fault that clients or sources felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
-    told = json.loads(capsys.readouterr().out)
-    assert [told[mode]["false"] for mode in told] == [0, 0], told
-    lost = tuple(sum(1 - mark["points"] for mark in told[mode]["records"][0]["marks"]) for mode in told)
-    assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), told
-    assert not any("expected.toml" in why for why in told["host-aware"]["left_out"])
+    reported = json.loads(capsys.readouterr().out)
+    assert [reported[mode]["false"] for mode in reported] == [0, 0], reported
+    lost = tuple(sum(1 - mark["points"] for mark in reported[mode]["records"][0]["marks"]) for mode in reported)
+    assert lost == pytest.approx(LOST_POINTS.get(name, (0, 0))), reported
+    assert not any("expected.toml" in why for why in reported["host-aware"]["left_out"])

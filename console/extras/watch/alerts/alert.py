@@ -68,7 +68,7 @@ class IncidentAlerts:
         self._register = register if register is not None else AlertRegister()
         # Alerts of an earlier watch, until their incidents are seen again or have ended. Escalations have no fault
         # here: their tickets say when they end.
-        self._earlier_alerts = {key: told for key, told in self._register if told.fault}
+        self._earlier_alerts = {key: earlier for key, earlier in self._register if earlier.fault}
         cluster = session.rpartition("/")[0]
         self._place = f"{cluster}: " if cluster else ""  # several consoles may report to one chat
         self._keys: dict[str, str] = {}  # by incident
@@ -141,7 +141,7 @@ class IncidentAlerts:
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
             return ""
-        key = next((k for k, told in self._earlier_alerts.items() if told.component == incident.component), "")
+        key = next((k for k, earlier in self._earlier_alerts.items() if earlier.component == incident.component), "")
         if key:
             del self._earlier_alerts[key]
             self._keys[incident.id] = key

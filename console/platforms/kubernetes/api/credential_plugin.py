@@ -94,7 +94,7 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
 
     with _start_process(words, environment, is_interactive, has_terminal) as process:
         began = time.monotonic()
-        has_told = False
+        has_reported = False
         while True:
             code = process.poll()
             _read_waiting(process.stdout, output.extend)
@@ -107,8 +107,8 @@ async def _run_command(words: list[str], environment: dict[str, str], *, is_inte
             limit_s = ATTENDED_TIMEOUT_S if prompts or has_terminal or is_screen_open() else SILENT_TIMEOUT_S
             if waited_s > limit_s:
                 raise ValueError(f"gave no credentials within {limit_s:g} s")
-            if waited_s > QUIET_WAIT_S and not (prompts or has_told):
-                has_told = True
+            if waited_s > QUIET_WAIT_S and not (prompts or has_reported):
+                has_reported = True
                 show_prompt(f"waiting for the kubeconfig's plugin {words[0]}\n")
             await asyncio.sleep(POLL_S)
     if code:

@@ -166,7 +166,7 @@ def answer_evicted_stores(q: PdCall) -> WireAnswer:
     schedule = q.world.pd.schedule
     if q.path_parts[0] == SLOW_STORE_SCHEDULER and q.path_parts[0] in schedule.schedulers:
         hold = schedule.slow_hold
-        if not hold.is_told:
+        if not hold.is_reported:
             return answer_pretty({"recovery-duration": hold.settings["recovery-duration"], "evict-stores": None})
         return answer_pretty({"disabled": False, **hold.settings, "evict-stores": [hold.store] if hold.store else []})
     if q.path_parts[0] != "evict-leader-scheduler" or not schedule.evicted_stores:

@@ -95,8 +95,8 @@ def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) ->
 
 
 def test_who_reads_it_is_told_that_a_fault_is_injected() -> None:
-    (told,) = IncidentAlerts("lab").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
-    assert "Currently injected faults: kill on tikv1." in told.text
+    (reported,) = IncidentAlerts("lab").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
+    assert "Currently injected faults: kill on tikv1." in reported.text
 
 
 def test_an_alert_names_its_cluster() -> None:
@@ -142,11 +142,11 @@ def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_pa
 
 def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
     alerts = IncidentAlerts("lab")
-    told = [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
+    reported = [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
     for now in range(20, 60, 4):  # the incident ends and returns at every other look
         over = float(now) if now % 8 else None
-        told += [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
-    assert told == ["began", "over"]
+        reported += [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident(over=over)], now, 0.0)]
+    assert reported == ["began", "over"]
     assert [a.phase.value for n in (60, 95) for a in alerts.list_due_alerts([build_diagnosed_incident()], n, 0.0)] == [
         "began"
     ]
@@ -190,10 +190,10 @@ def test_each_route_takes_its_own(route: AlertRoute, hour: int, wanted: bool) ->
 
 def test_quiet_hours_keep_back_what_can_wait() -> None:
     route = AlertRoute("a", "x", severity="warning", quiet="22:00-07:00")
-    told = [
+    reported = [
         should_send(route, build_alert(severity="warning"), datetime(2026, 1, 1, h, tzinfo=UTC)) for h in (21, 22, 3, 7)
     ]
-    assert told == [True, False, False, True]
+    assert reported == [True, False, False, True]
 
 
 def test_a_secret_address_stands_elsewhere(tmp_path: Path) -> None:

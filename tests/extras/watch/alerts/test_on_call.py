@@ -39,7 +39,7 @@ class Duty:
     """A lead who is alerted after ten minutes, and a manager after thirty."""
 
     def __init__(self, db: Database, home: Path) -> None:
-        self.now, self.told = INCIDENT_START, list[tuple[str, str, str]]()
+        self.now, self.reported = INCIDENT_START, list[tuple[str, str, str]]()
         routes = [
             AlertRoute("lead", "to-lead", unacknowledged=10),
             AlertRoute("manager", "to-manager", unacknowledged=30),
@@ -47,18 +47,18 @@ class Duty:
         register = AlertRegister(home, "lab")
 
         def record_alert(to: str, alert: Alert) -> None:
-            self.told.append((to, alert.phase.value, alert.title))
+            self.reported.append((to, alert.phase.value, alert.title))
 
         self.router = AlertRouter(routes, Outbox(home), record_alert, register)
         wall = lambda: self.now  # noqa: E731
         self.escalation = Escalation(db, "lab", "watch", routes, self.router, register, wall)
 
     async def escalate_at(self, minutes: float) -> list[tuple[str, str, str]]:
-        self.now, self.told = INCIDENT_START + minutes * 60, []
+        self.now, self.reported = INCIDENT_START + minutes * 60, []
         await self.escalation.escalate_due()
         while self.router.outbox.list_alerts("lead") + self.router.outbox.list_alerts("manager"):
             await self.router.deliver_due()
-        return self.told
+        return self.reported
 
 
 async def test_who_comes_next_is_told_when_nobody_has_acknowledged(db: Database, tmp_path: Path) -> None:

@@ -18,8 +18,8 @@ from tests.ports import reserve_port
 
 @pytest.mark.thorough
 def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path) -> None:
-    told = tmp_path / "told.jsonl"
-    (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{told}"\n')
+    reported = tmp_path / "told.jsonl"
+    (tmp_path / "c.toml").write_text(f'[[alerts]]\nname = "ops"\nto = "file:{reported}"\n')
     env = {**os.environ, "CHAOS_CONSOLE_HOME": str(tmp_path / "home"), "CHAOS_CONSOLE_CONFIG": str(tmp_path / "c.toml")}
     with run_console(env, "sim", "--speed", "2") as cluster:
         assert cluster.stdout is not None
@@ -30,9 +30,9 @@ def test_a_death_is_written_to_its_route_and_shown_to_prometheus(tmp_path: Path)
             _wait_until(lambda: _fetch_status(f"{page}/ready") == 200)
             name = next(n for n in _list_instances(at["DOCKER_HOST"]) if "tikv1" in n)
             _call_engine(at["DOCKER_HOST"], f"/containers/{name}/kill")
-            _wait_until(lambda: told.exists() and told.stat().st_size > 0)
+            _wait_until(lambda: reported.exists() and reported.stat().st_size > 0)
             families = {f.name: f for f in text_string_to_metric_families(_fetch_text(f"{page}/metrics"))}
-    (line,) = told.read_text().splitlines()[:1]
+    (line,) = reported.read_text().splitlines()[:1]
     assert (json.loads(line)["component"], json.loads(line)["phase"]) == ("tikv1", "began")
     well = {s.labels["name"]: s.value for s in families["chaos_console_component_well"].samples}
     assert well["tikv1"] == 0.0
