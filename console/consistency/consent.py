@@ -19,7 +19,7 @@ from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, Chec
 from console.model.platform import PlatformError
 from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
-from console.tikv.cluster_identity import ask_cluster_id
+from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.command_line import read_ycsb_properties
 
 MIN_RANGES = 3
@@ -52,7 +52,7 @@ async def ask_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: str,
     """
     through_sql = has_sql(instances)
     try:
-        cluster_id = await ask_cluster_id(lab.pd)
+        cluster_id = await request_cluster_id(lab.pd)
     except PlatformError as error:
         return CheckPreview((), await find_refusal(lab, instances, writer, is_raw=is_raw) or str(error), through_sql)
     refusal = await find_refusal(lab, instances, writer, is_raw=is_raw)
@@ -119,7 +119,7 @@ async def _check_sql_servers(lab: Lab, servers: Sequence[InstanceFacts], writer:
 async def _find_tidb(lab: Lab) -> str:
     for prefix in _TIDB_PREFIXES:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
-        answer = await lab.pd.ask_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
+        answer = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
         if not answer.ok or "header" not in read_mapping(answer.body):
             return f"PD does not say whether a TiDB has registered ({answer.failure})"
         if read_list(answer.body.get("kvs")):

@@ -145,7 +145,7 @@ class KeySpace:
         if store not in self._rows:
             await self._list_serving()
         row = self._rows.get(store)
-        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         instance = next((c for c in instances if row and c.service == row["component"]), None)
         if row is not None and instance is None:
             instance = await self._lab.find_added_store(row["addr"])
@@ -155,7 +155,7 @@ class KeySpace:
 
     async def _list_serving(self) -> list[int]:
         """Return the ids of the stores that run and may lead."""
-        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         running = {c.service for c in instances if c.running and not c.paused}
         rows = [
             row for row in await self._lab.pd_queries.list_stores() if row["state"] != "Tombstone" and not row["engine"]

@@ -81,7 +81,7 @@ class SqlClient:
 
     async def check_reach(self) -> None:
         """Raise PlatformError unless a TiDB lets the user in."""
-        if error := (await self._run(lambda connection: _ask_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
+        if error := (await self._run(lambda connection: _request_one(connection, "SELECT 1"), LOGIN_DEADLINE_S)).error:
             raise PlatformError(f"TiDB cannot be used from here ({error}); {_suggest_remedy(error)}")
 
     async def create_tables(self, range_starts: Sequence[bytes], *, with_bank: bool = True) -> None:
@@ -118,13 +118,13 @@ class SqlClient:
         return ""
 
     async def _change_schema(self, statement: str) -> str:
-        return (await self._run(partial(_ask_one, statement=statement), SCHEMA_DEADLINE_S)).error
+        return (await self._run(partial(_request_one, statement=statement), SCHEMA_DEADLINE_S)).error
 
     async def map_leaders(self) -> dict[int, int]:
         """Return the leading store of each region of the tables, in the order of their keys, as far as TiDB tells."""
         leaders = {}
         for table in self._tables:
-            result = await self._run(partial(_ask_one, statement=f"SHOW TABLE {table} REGIONS"))
+            result = await self._run(partial(_request_one, statement=f"SHOW TABLE {table} REGIONS"))
             for row in result.found[0] if result.found else ():
                 if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
                     leaders[row[0]] = row[LEADER_COLUMN]
@@ -240,7 +240,7 @@ class SqlClient:
                 connection.close()
 
     async def _list_running(self) -> list[InstanceFacts]:
-        instances = await self._lab.ask_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
+        instances = await self._lab.request_once("endpoints", self._lab.list_reachable, LIST_PERIOD_S)
         if running := [c for c in instances if c.role is Role.TIDB and c.running and not c.paused]:
             return running
         raise PlatformError("no TiDB runs")
@@ -255,7 +255,7 @@ class SqlClient:
         )
         try:
             # The question outlives this request's deadline, and so gets past a member that is silent.
-            await self._lab.ask_once("cluster id", self._cluster.prove, keep_s=0.0)
+            await self._lab.request_once("cluster id", self._cluster.prove, keep_s=0.0)
         except BaseException:
             connection.close()
             raise
@@ -268,7 +268,7 @@ class SqlClient:
                 connections.pop().close()
 
 
-async def _ask_one(connection: Any, statement: str) -> tuple[Any, ...]:
+async def _request_one(connection: Any, statement: str) -> tuple[Any, ...]:
     return (await _ask(connection, statement),)
 
 

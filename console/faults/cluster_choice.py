@@ -32,15 +32,17 @@ class ListedCluster:
 async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
     """Return the clusters among the instances if PD's members give several ids, else none."""
     try:
-        return await _ask_members(lab, instances)
+        return await _request_members(lab, instances)
     finally:
         await lab.pd.close()  # the lab may be dropped for that of one cluster
 
 
-async def _ask_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
+async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
     asked = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
     urls = {c.service: url for c in asked if (url := lab.build_url(c, PD_PORT))}
-    answers = await asyncio.gather(*(lab.pd.ask_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items()))
+    answers = await asyncio.gather(
+        *(lab.pd.request_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items())
+    )
     ids = {answer.member: read_cluster_id(answer.body) for answer in answers}
     answer_by_id = {ids[answer.member]: answer for answer in answers if ids[answer.member]}
     if len(answer_by_id) < 2:
@@ -53,7 +55,7 @@ async def _ask_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[Lis
         silent = {name for name in named if name and not ids.get(name)}
         answering = {name for name, reported_id in ids.items() if reported_id == cluster_id}
         members = tuple(c for c in instances if c.role is Role.PD and c.service in answering | silent)
-        stores = await lab.pd.ask_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
+        stores = await lab.pd.request_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
         own = {member.service for member in members}
         clients = {c.service for c in instances if own & set(map(book.find_component, _list_addresses(c)))}
         listed = {name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))}

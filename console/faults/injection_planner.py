@@ -18,7 +18,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
-from console.tikv.cluster_identity import ask_cluster_id
+from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.names import HOTTEST_STORE
 
 from . import guard, revert_procedure
@@ -252,7 +252,7 @@ class InjectionPlanner:
         if kind.slows_store and target.role is not Role.PD:
             undo = {**undo, **await plan_release(self._lab)}
         if kind.writes_to_cluster or undo.keys() & SettingsUndo.__optional_keys__:
-            undo = {**undo, "cluster_id": await ask_cluster_id(self._lab.pd)}
+            undo = {**undo, "cluster_id": await request_cluster_id(self._lab.pd)}
         if situation.far_side:
             undo = {**undo, FAR_SIDE: [other.service for other in situation.far_side]}
         wall = self._lab.read_wall()

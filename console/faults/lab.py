@@ -237,7 +237,9 @@ class Lab(ABC):
 
     # -- shared questions -------------------------------------------------------------------------------------------
 
-    async def ask_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf) -> T:
+    async def request_once(
+        self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
+    ) -> T:
         """Return the answer to a question; callers within `keep_s` of the first share it.
 
         An error is raised and not kept.
@@ -293,7 +295,7 @@ class Lab(ABC):
         base = self.build_url(instance, port) if port else None
         if base is None:
             return True, f"{instance.service}: no health port that can be reached from here, not checked"
-        answer = await self.pd.ask_member(instance.service, base, "GET", path)
+        answer = await self.pd.request_member(instance.service, base, "GET", path)
         if answer.status == PROXY_FORBIDS:
             return True, f"{instance.service}: no right to ask its health port, not checked"
         if not answer.status:
@@ -302,7 +304,7 @@ class Lab(ABC):
 
     async def _list_members(self) -> dict[str, str]:
         """Return the base addresses of the running PD members."""
-        return await self.ask_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
+        return await self.request_once("PD members", self._find_running_members, MEMBERS_CACHE_S)
 
     async def _find_running_members(self) -> dict[str, str]:
         members = [c for c in await self.list_reachable() if c.role is Role.PD and c.running and not c.paused]

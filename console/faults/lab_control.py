@@ -54,7 +54,7 @@ class Preflights:
     async def _check_host(self, kind: str, host: str) -> Availability:
         """Return whether one kind works on a host. If the check failed, the next call repeats it."""
         question = f"does {kind} work here {host}"
-        answer = await self._lab.ask_once(question, lambda: self._check_kind(self._kinds[kind], host))
+        answer = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
         if answer.reason.startswith(_FAILURE_PREFIX):
             self._lab.forget(question)
         return answer if answer.ok or not host else replace(answer, reason=f"on {host}: {answer.reason}")

@@ -40,7 +40,7 @@ class PdQueries:
 
     async def find_region_stores(self, region: int) -> RegionHolders:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
-        answer = await self._ask_pd(f"/region/id/{region}")
+        answer = await self._request_pd(f"/region/id/{region}")
         if answer is None:
             raise PlatformError("no PD member answers, so the region cannot be located")
         if not isinstance(answer, dict) or answer.get("id") != region:  # PD answers with id 0 for an unknown region
@@ -52,7 +52,7 @@ class PdQueries:
 
     async def find_hottest_store(self) -> str:
         """Return the store that gets most requests, by service name. Raises PlatformError."""
-        answer = await self._ask_pd("/hotspot/stores")
+        answer = await self._request_pd("/hotspot/stores")
         flow = reduce_flow(answer)
         if not flow:
             raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
@@ -65,7 +65,7 @@ class PdQueries:
         Empty where no PD member answers.
         """
         keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
-        return await self._lab.ask_once("stores", self._read_stores, keep_s)
+        return await self._lab.request_once("stores", self._read_stores, keep_s)
 
     async def _read_stores(self) -> list[dict[str, Any]]:
         try:
@@ -82,7 +82,7 @@ class PdQueries:
 
     async def map_member_names(self) -> dict[str, str]:
         """Return PD's name of each member, by component. Empty where no PD member answers."""
-        body = await self._ask_pd("/members")
+        body = await self._request_pd("/members")
         rows = body.get("members") if isinstance(body, dict) else None
         members = [c for c in await self._list_instances() if c.role is Role.PD]
         names: dict[str, str] = {}
@@ -107,7 +107,7 @@ class PdQueries:
 
     async def read_placement(self) -> Placement:
         """Return the voters that PD gives a region. While no member answers, return what PD said last."""
-        config = await self._ask_pd("/config/replicate")
+        config = await self._request_pd("/config/replicate")
         if not isinstance(config, dict):
             return self._placement
         found = config.get("max-replicas")
@@ -122,9 +122,9 @@ class PdQueries:
     async def _read_rules(self) -> Placement:
         """Return the placement by PD's rules. Raises AnswerError."""
         rules, groups, stores = await asyncio.gather(
-            self._lab.pd.ask_any("GET", "/config/rules"),
-            self._lab.pd.ask_any("GET", "/config/rule_groups"),
-            self._ask_pd("/stores"),
+            self._lab.pd.request_any("GET", "/config/rules"),
+            self._lab.pd.request_any("GET", "/config/rule_groups"),
+            self._request_pd("/stores"),
         )
         if not rules.ok or not groups.decided:
             raise AnswerError(groups.failure if rules.ok else rules.failure)
@@ -134,20 +134,20 @@ class PdQueries:
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
         """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
-        body = await self._ask_pd("/stores")
+        body = await self._request_pd("/stores")
         names = {s["id"]: s["component"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
         return {names[i]: found for i, found in reduce_labels(body).items() if i in names}
 
     async def read_location_labels(self) -> tuple[str, ...]:
         """Return the labels by which PD keeps replicas apart."""
-        body = await self._ask_pd("/config/replicate")
+        body = await self._request_pd("/config/replicate")
         labels = body.get("location-labels") if isinstance(body, dict) else None
         listed = labels if isinstance(labels, list) else str(labels or "").split(",")
         return tuple(name for n in listed if (name := str(n).strip()))
 
     async def find_replica_shortage(self) -> ReplicaShortage:
         """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
-        regions, unread = await self._lab.ask_once(
+        regions, unread = await self._lab.request_once(
             "replica shortage", lambda: find_short_regions(self._lab.pd), SHARED_ANSWER_S
         )
         names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
@@ -160,16 +160,16 @@ class PdQueries:
         """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""
         return next((row for row in await self.list_stores() if row["component"] == service), None)
 
-    async def _ask_pd(self, path: str) -> Any:
+    async def _request_pd(self, path: str) -> Any:
         """Return the decoded JSON answer of the first member that has one, or None.
 
         Simultaneous callers share one request.
         """
-        return await self._lab.ask_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
+        return await self._lab.request_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
 
     async def _read_pd(self, path: str) -> Any:
-        answer = await self._lab.pd.ask_any("GET", path)
+        answer = await self._lab.pd.request_any("GET", path)
         return answer.body if answer.ok else None
 
     async def _list_instances(self) -> list[InstanceFacts]:
-        return await self._lab.ask_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)
+        return await self._lab.request_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)

@@ -35,7 +35,7 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
     unread = ""
     for check in REGION_CHECKS:
         path = f"/regions/check/{check}"
-        answer = await pd.ask_any("GET", path, api=PD_API, count_only=True)
+        answer = await pd.request_any("GET", path, api=PD_API, count_only=True)
         if not answer.ok:
             return found, f"PD does not say which regions lack a replica ({answer.failure})"
         try:
@@ -44,7 +44,7 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
                 unread = f"{count:,} regions lack a replica ({check}), too many to read one by one"
                 continue
             if count and not answer.body.get("regions"):  # only the count was read of a longer list
-                answer = await pd.ask_any("GET", path, api=PD_API)
+                answer = await pd.request_any("GET", path, api=PD_API)
             found.update(map_healthy_voters(answer.body if answer.ok else None))
         except AnswerError:
             unread = unread or f"PD's list of regions that lack a replica ({check}) cannot be read"

@@ -20,7 +20,7 @@ async def open_store_endpoint(lab: Lab, instance: InstanceFacts, address: str) -
 
 async def open_member_endpoint(lab: Lab, member: str) -> Endpoint:
     """Return the endpoint of a PD member. Raises PlatformError."""
-    instances = await lab.ask_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
+    instances = await lab.request_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
     instance = next((each for each in instances if each.service == member and each.running), None)
     if instance is None:
         raise PlatformError(f"{member} does not run")

@@ -22,7 +22,7 @@ _VERSION_PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\b")
 
 async def read_config(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
     """Return the present configuration of a store, by section. Raises PlatformError."""
-    return read_mapping(await _ask_store(lab, store, "GET", "/config"))
+    return read_mapping(await _request_store(lab, store, "GET", "/config"))
 
 
 async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any]:
@@ -33,7 +33,7 @@ async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any
 async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
     """Return the figures of a store's metrics, by the console's names. Raises PlatformError."""
     url = _build_status_url(lab, store)
-    answer = await lab.pd.ask_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
+    answer = await lab.pd.request_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
     if not answer.ok:
         raise PlatformError(f"GET /metrics: {answer.failure}", away=not answer.status)
     return reduce_metrics(answer.body)
@@ -59,7 +59,7 @@ async def write_raft_settings(lab: Lab, by_store: Mapping[str, Mapping[str, str]
 
     async def write_store(store: InstanceFacts) -> None:
         values = {f"raftstore.{name}": value for name, value in by_store[store.service].items()}
-        await _ask_store(lab, store, "POST", "/config?persist=false", values)
+        await _request_store(lab, store, "POST", "/config?persist=false", values)
 
     stores = await list_running(lab, by_store)
     await build_identity(lab).prove()
@@ -84,9 +84,9 @@ def _build_status_url(lab: Lab, store: InstanceFacts) -> str:
     return url
 
 
-async def _ask_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
+async def _request_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
     url = _build_status_url(lab, store)
-    answer = await lab.pd.ask_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    answer = await lab.pd.request_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if not answer.ok:
         raise PlatformError(f"{method} {path}: {answer.failure}", away=not answer.status)
     return answer.body

@@ -19,13 +19,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 BEAT_S = 0.25
-QUESTION_PERIOD_S = 2 * BEAT_S  # between two moments at which questions begin
+POLL_PERIOD_S = 2 * BEAT_S  # between two moments at which questions begin
 
 
 def calculate_beat_delay(seconds: float) -> float:
     """Return the seconds to sleep until work with this period is due; always more than 0.
 
-    Work with a period below `QUESTION_PERIOD_S` runs on every beat, all other work between two questions."""
+    Work with a period below `POLL_PERIOD_S` runs on every beat, all other work between two questions."""
     step = max(BEAT_S, seconds)
     now = time.monotonic() - BEAT_S
     return max(1, round((now + step) / step) - now // step) * step - now % step

@@ -39,7 +39,7 @@ class BareConnection:
         self.open = False
         self.socket.close()
 
-    async def ask(self, request: bytes, deadline_s: float) -> bytes:
+    async def send_request(self, request: bytes, deadline_s: float) -> bytes:
         """Send a request and return the beginning of the answer, at least its first line if the server sends one.
 
         A held connection returns the whole answer if its length is known. Raises OSError, and EOFError for an answer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from console.model.own_process import QUESTION_PERIOD_S
+from console.model.own_process import POLL_PERIOD_S
 
 
 class Clock:
@@ -13,7 +13,7 @@ class Clock:
 
     def __init__(self, speed: float = 1.0) -> None:
         # The clock starts on the common beat, so that its periods stay on that beat.
-        early = time.monotonic() % QUESTION_PERIOD_S
+        early = time.monotonic() % POLL_PERIOD_S
         self.speed = speed
         self.zero = time.monotonic() - early  # other processes of this machine share that clock
         self._wall = time.time() - early

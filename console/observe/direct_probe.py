@@ -21,7 +21,7 @@ from console.tikv.tls import NO_TLS, TlsAccess
 
 from . import probe
 from .clock import Clock
-from .pace import FIXED_PACE, Pace, RepeatedQuestion
+from .pace import FIXED_PACE, Pace, Poll
 from .supervised_source import Emit
 
 # The kernel's figures about a TCP connection of this process: the round trip of the path, and the retransmits.
@@ -103,7 +103,7 @@ class DirectProbe:
         self._pace = pace
         self.answers = False  # whether the last request to its own address was answered
 
-    async def ask_directly(self) -> None:
+    async def request_directly(self) -> None:
         """Send a request to the container's own address.
 
         Results are emitted only after a first answer: the address can be reached only from the engine's own Linux host.
@@ -111,7 +111,7 @@ class DirectProbe:
         url = self._own()
         if url is None:
             return
-        answer = await self._path_to.ask(url, self._clock.to_real_seconds(DEADLINE_S))
+        answer = await self._path_to.send_request(url, self._clock.to_real_seconds(DEADLINE_S))
         self.answers = "status" in answer
         self._reached = self._reached or self.answers
         if self._reached:
@@ -124,13 +124,11 @@ class DirectProbe:
         Args:
             share: See `Pace.get_share`.
         """
-        return self._pace.get_period(
-            RepeatedQuestion.PUBLISHED_PORT if self.answers else RepeatedQuestion.ONLY_PORT, share=share
-        )
+        return self._pace.get_period(Poll.PUBLISHED_PORT if self.answers else Poll.ONLY_PORT, share=share)
 
     def get_own_address_period(self) -> float:
         """Return the seconds until the next request to the process's own address."""
-        return self._pace.get_period(RepeatedQuestion.OWN_ADDRESS, share=self._pace.get_share(self._name))
+        return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(self._name))
 
     async def watch_idle_connection(self) -> None:
         """Hold an idle connection for ever, and report when it ends.
@@ -156,14 +154,14 @@ class DirectProbe:
                 if not lost:
                     self._emit(Observation(self._clock.now(), self._name, "tcp", answer))
             await probe.wait_until_closed(connection)
-            answer = await self._ask_again(url)
+            answer = await self._repeat_request(url)
             if "status" not in answer and not lost:
                 lost = True
                 closed = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": answer["rtt_ms"]}
                 self._emit(Observation(self._clock.now(), self._name, "tcp", closed))
             await self._clock.sleep(REOPEN_DELAY_S)
 
-    async def _ask_again(self, url: str) -> dict[str, Any]:
+    async def _repeat_request(self, url: str) -> dict[str, Any]:
         """Return a fresh answer. A late answer on a busy host is no death, so time-outs are repeated."""
         answer: dict[str, Any] = {}
         for _ in range(MIN_TIMEOUTS):
@@ -188,7 +186,7 @@ class HeldConnection:
         self._opened = 0.0
         self._counted = 0  # retransmitted segments that were already reported
 
-    async def ask(self, url: str, deadline_s: float) -> dict[str, Any]:
+    async def send_request(self, url: str, deadline_s: float) -> dict[str, Any]:
         """Return an answer as `probe.get` does, with `resent` and `path_ms` if the system provides them
         (`tcp_info`)."""
         began = time.perf_counter()
@@ -197,7 +195,7 @@ class HeldConnection:
         self._url = url
         resent = 0
         if self._connection is not None:
-            answer = await self._connection.ask(url, self._path, deadline_s)
+            answer = await self._connection.send_request(url, self._path, deadline_s)
             resent, path_ms = self._read_tcp_figures()
             if "status" in answer:
                 return {**answer, **_format_figures(resent, path_ms)}
@@ -205,7 +203,7 @@ class HeldConnection:
         self._connection = probe.Connection(self._tls, held=True)
         self._opened = time.monotonic()
         self._counted = 0
-        answer = await self._connection.ask(url, self._path, deadline_s)
+        answer = await self._connection.send_request(url, self._path, deadline_s)
         more, path_ms = self._read_tcp_figures()
         if "status" not in answer:
             self._close_connection()

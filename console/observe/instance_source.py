@@ -12,7 +12,7 @@ from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Obse
 from .addresses import ComponentAddresses
 from .clock import Clock
 from .instance_facts import InstanceFacts
-from .pace import PERIODS, Pace, RepeatedQuestion
+from .pace import PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, supervise
 
 MAX_ADDRESSES = 40  # of one instance in a record
@@ -152,7 +152,7 @@ def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -
 
 async def poll_instances(list_instances: Callable[[], Awaitable[list[InstanceFacts]]], outlet: SourceOutlet) -> None:
     """Observe a platform that tells of no change by itself, until cancelled."""
-    period_s = PERIODS[RepeatedQuestion.INSTANCES].full
+    period_s = PERIODS[Poll.INSTANCES].full
     publisher = ListPublisher(PLATFORM, outlet, period_s)
 
     async def poll() -> None:

@@ -1,6 +1,6 @@
-"""The pace of requests: how often each question is asked, and how many processes share the console's time.
+"""The pace of requests: how often each poll is sent, and how many processes share the console's time.
 
-`PERIODS` has a line for each question, by tempo. A few processes are asked as it says. Beyond that the total number of
+`PERIODS` has a line for each poll, by tempo. A few processes are asked as it says. Beyond that the total number of
 requests per second stays the same, so that a large cluster costs the console little more than a small one. A process
 that does not answer well is asked as if it were alone; if there are many of them, the console itself may be short of
 time, so they share the limit too.
@@ -40,7 +40,7 @@ class _Caller(NamedTuple):
     called: asyncio.Future[bool]  # True for its own turn, False if everybody is woken
 
 
-class QuestionQueue:
+class RequestQueue:
     """The waiting callers. One request is in progress at a time, or more if answers take longer than `MAX_WAIT_S`."""
 
     def __init__(self) -> None:
@@ -111,7 +111,7 @@ LEARNING_ANSWERS = 120
 
 
 class Tempo(Enum):
-    """How much there is to see. The first missing or slow answer brings back `FULL` for every question."""
+    """How much there is to see. The first missing or slow answer brings back `FULL` for every poll."""
 
     FULL = auto()  # something happens, or happened a moment ago
     STEADY = auto()  # a process does not answer well, and that is no news any more
@@ -119,8 +119,8 @@ class Tempo(Enum):
     IDLE = auto()  # all is calm, and the operator is idle
 
 
-class RepeatedQuestion(Enum):
-    """The questions that are asked again and again."""
+class Poll(Enum):
+    """The requests that are repeated."""
 
     PUBLISHED_PORT = auto()  # of a process that answers at its own address too: while all is calm, the two alternate
     ONLY_PORT = auto()  # the published port of a process that cannot be reached at its own address
@@ -143,17 +143,17 @@ class Periods(NamedTuple):
     idle: float
 
 
-PERIODS: dict[RepeatedQuestion, Periods] = {
-    RepeatedQuestion.PUBLISHED_PORT: Periods(0.25, 0.5, 1.0, 2.0),
-    RepeatedQuestion.ONLY_PORT: Periods(0.25, 0.25, 0.25, 0.5),
-    RepeatedQuestion.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0),
-    RepeatedQuestion.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0),
-    RepeatedQuestion.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0),
-    RepeatedQuestion.PD_STORES: Periods(1, 1, 2, 4),
-    RepeatedQuestion.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5),
-    RepeatedQuestion.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0),
-    RepeatedQuestion.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0),
-    RepeatedQuestion.TICK: Periods(0.25, 0.25, 0.25, 0.5),
+PERIODS: dict[Poll, Periods] = {
+    Poll.PUBLISHED_PORT: Periods(0.25, 0.5, 1.0, 2.0),
+    Poll.ONLY_PORT: Periods(0.25, 0.25, 0.25, 0.5),
+    Poll.OWN_ADDRESS: Periods(0.5, 1.0, 1.0, 2.0),
+    Poll.STORE_METRICS: Periods(5.0, 5.0, 5.0, 10.0),
+    Poll.PD_MEMBER: Periods(0.5, 1.0, 2.0, 4.0),
+    Poll.PD_STORES: Periods(1, 1, 2, 4),
+    Poll.PD_DETAILS: Periods(2.5, 2.5, 2.5, 5),
+    Poll.INSTANCES: Periods(2.0, 2.0, 4.0, 8.0),
+    Poll.STATISTICS: Periods(2.0, 2.0, 4.0, 8.0),
+    Poll.TICK: Periods(0.25, 0.25, 0.25, 0.5),
 }
 
 
@@ -173,7 +173,7 @@ class Pace:
         self._answers = 0
         self._expected = 0  # answers in a row that were as good or as bad as before
         self._usual_ms: dict[str, tuple[float, int]] = {}  # moving average of each process's answers, and their number
-        self._turns = QuestionQueue()
+        self._turns = RequestQueue()
         self._operator_idle = False
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
 
@@ -260,15 +260,15 @@ class Pace:
             return Tempo.STEADY
         return Tempo.IDLE if self._operator_idle else Tempo.CALM
 
-    def get_period(self, question: RepeatedQuestion, *, share: float = 1.0, unit_s: float = 1.0) -> float:
+    def get_period(self, poll: Poll, *, share: float = 1.0, unit_s: float = 1.0) -> float:
         """Return the seconds between two requests.
 
         Args:
-            share: See `get_share`; where the process of a question shares with others, the period is never shorter than
+            share: See `get_share`; where the process of a poll shares with others, the period is never shorter than
                 that.
-            unit_s: Of a question whose periods are in polls.
+            unit_s: Of a poll whose periods are in polls.
         """
-        periods = PERIODS[question]
+        periods = PERIODS[poll]
         full_s = periods.full * unit_s * share
         chosen = {Tempo.STEADY: periods.steady, Tempo.CALM: periods.calm, Tempo.IDLE: periods.idle}
         return max(full_s, unit_s * chosen.get(self.tempo, 0.0))
@@ -278,9 +278,9 @@ class Pace:
         sharing = len(self._unhealthy) if name in self._unhealthy else self._number()
         return max(1.0, sharing / FULL_PACE_PROCESSES)
 
-    def choose_first_delay(self, question: RepeatedQuestion) -> float:
+    def choose_first_delay(self, poll: Poll) -> float:
         """Return a random delay for a process's first request, so that many new processes are not asked at once."""
-        spread_s = PERIODS[question].full * (self.get_share() - 1.0)
+        spread_s = PERIODS[poll].full * (self.get_share() - 1.0)
         return random.uniform(0, spread_s) // BEAT_S * BEAT_S  # a multiple of the beat, so that they wake together
 
 

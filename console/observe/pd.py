@@ -36,7 +36,7 @@ from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnsw
 from . import probe
 from .clock import Clock
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
-from .pace import Pace, RepeatedQuestion, Tempo
+from .pace import Pace, Poll, Tempo
 from .supervised_source import Emit, HealthReporter, supervise
 from .tls_check import TlsCheck
 
@@ -50,7 +50,7 @@ Reduce = Callable[[Any], Any]
 
 
 @dataclass(frozen=True, slots=True)
-class PdQuestion:
+class PdPoll:
     """One request that PD is asked again and again."""
 
     kind: str  # of the observation
@@ -63,46 +63,43 @@ class PdQuestion:
     deadline_s: float = DEADLINE_S
 
 
-LOCAL_QUESTIONS = (
-    PdQuestion("leader", f"{PD_API}/leader", reduce_leader, headers=LOCAL_HEADERS),
-    PdQuestion("etcd", "/v3/maintenance/status", reduce_etcd, post={}),
+LOCAL_POLLS = (
+    PdPoll("leader", f"{PD_API}/leader", reduce_leader, headers=LOCAL_HEADERS),
+    PdPoll("etcd", "/v3/maintenance/status", reduce_etcd, post={}),
 )
-STORE_QUESTIONS = (PdQuestion("stores", f"{PD_API}/stores", reduce_stores),)
+STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores", reduce_stores),)
 # Only the stores that are leaving: a short answer, which shows as well whether a member reaches the leader.
-SHORT_STORE_QUESTIONS = (PdQuestion("stores", f"{PD_API}/stores?state=1", reduce_stores),)
+SHORT_STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores?state=1", reduce_stores),)
 LISTED_STORES_PER_S = 250
 IDLE_LIST_FACTOR = 5  # times as long between two lists of more stores than that, while the tempo is idle
-VIEW_QUESTIONS = (
-    PdQuestion("members", f"{PD_API}/members", reduce_members),
-    PdQuestion("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
+VIEW_POLLS = (
+    PdPoll("members", f"{PD_API}/members", reduce_members),
+    PdPoll("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
 )
 # These answers are cluster-wide, so only the leader is asked, which need not forward the request.
-SLOW_QUESTIONS = (
-    *(
-        PdQuestion(f"check/{kind}", f"{PD_API}/regions/check/{kind}", reduce_count, counted=True)
-        for kind in REGION_CHECKS
-    ),
-    PdQuestion("regions", f"{PD_API}/stats/region", reduce_regions),
-    PdQuestion("operators", f"{PD_API}/operators", reduce_operators),
-    PdQuestion("schedulers", f"{PD_API}/schedulers", reduce_schedulers),
-    PdQuestion("config/schedule", f"{PD_API}/config/schedule", reduce_schedule),
-    PdQuestion("config/replicate", f"{PD_API}/config/replicate", reduce_config),
-    PdQuestion("config/temporary", "/v3/kv/range", reduce_temporary_limits, post=build_temporary_limits_query()),
-    PdQuestion("config/rules", f"{PD_API}/config/rules", reduce_rules),
-    PdQuestion(
+SLOW_POLLS = (
+    *(PdPoll(f"check/{kind}", f"{PD_API}/regions/check/{kind}", reduce_count, counted=True) for kind in REGION_CHECKS),
+    PdPoll("regions", f"{PD_API}/stats/region", reduce_regions),
+    PdPoll("operators", f"{PD_API}/operators", reduce_operators),
+    PdPoll("schedulers", f"{PD_API}/schedulers", reduce_schedulers),
+    PdPoll("config/schedule", f"{PD_API}/config/schedule", reduce_schedule),
+    PdPoll("config/replicate", f"{PD_API}/config/replicate", reduce_config),
+    PdPoll("config/temporary", "/v3/kv/range", reduce_temporary_limits, post=build_temporary_limits_query()),
+    PdPoll("config/rules", f"{PD_API}/config/rules", reduce_rules),
+    PdPoll(
         "config/evicting",
         f"{PD_API}/scheduler-config/evict-leader-scheduler/list",
         reduce_evicting,
         absent={"stores": []},
     ),
-    PdQuestion(
+    PdPoll(
         "config/slow",
         f"{PD_API}/scheduler-config/evict-slow-store-scheduler/list",
         reduce_slow_stores,
         absent={"stores": []},
     ),
 )
-SQL_QUESTION = PdQuestion(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())
+SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=build_sql_servers_query())
 
 
 class StoreListTurn:
@@ -165,11 +162,11 @@ class PdMemberProbe:
         async with asyncio.TaskGroup() as group:
             for period, once, offset in (
                 (self._reach.get_port_period, self._ping_member, 0.0),
-                (self._reach.get_own_address_period, self._reach.ask_directly, DIRECT_OFFSET_S),
-                (lambda: self._pace.get_period(RepeatedQuestion.PD_MEMBER), self._ask_local, DIRECT_OFFSET_S),
-                (self._get_poll_period, self._ask_stores, 0.5),
-                (self._get_poll_period, self._ask_views, 1.0),
-                (lambda: self._pace.get_period(RepeatedQuestion.PD_DETAILS, unit_s=self._poll_s), self._ask_slow, 1.5),
+                (self._reach.get_own_address_period, self._reach.request_directly, DIRECT_OFFSET_S),
+                (lambda: self._pace.get_period(Poll.PD_MEMBER), self._request_local, DIRECT_OFFSET_S),
+                (self._get_poll_period, self._request_stores, 0.5),
+                (self._get_poll_period, self._request_views, 1.0),
+                (lambda: self._pace.get_period(Poll.PD_DETAILS, unit_s=self._poll_s), self._request_slow, 1.5),
             ):
                 group.create_task(supervise(self.name, self._health, self._repeat(period, once, offset)))
             group.create_task(supervise(self.name, self._health, self._reach.watch_idle_connection))
@@ -178,7 +175,7 @@ class PdMemberProbe:
         return lambda: self._pace.repeat(self._clock, period_s, once, offset_s)
 
     def _get_poll_period(self) -> float:
-        return self._pace.get_period(RepeatedQuestion.PD_STORES, unit_s=self._poll_s)
+        return self._pace.get_period(Poll.PD_STORES, unit_s=self._poll_s)
 
     async def _ping_member(self) -> None:
         url = self._url()
@@ -194,74 +191,79 @@ class PdMemberProbe:
         away."""
         return self._own() if self._refused and self._reach.answers else self._url()
 
-    async def _ask_local(self) -> None:
-        await self._ask_all(LOCAL_QUESTIONS)
+    async def _request_local(self) -> None:
+        await self._request_all(LOCAL_POLLS)
 
-    async def _ask_stores(self) -> None:
+    async def _request_stores(self) -> None:
         self._health.period_s = self._get_poll_period()
         lists_all = self._store_list.take_turn(
             self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.tempo is Tempo.IDLE
         )
-        self._has_answered = await self._ask_all(STORE_QUESTIONS if lists_all else SHORT_STORE_QUESTIONS)
+        self._has_answered = await self._request_all(STORE_POLLS if lists_all else SHORT_STORE_POLLS)
         if self._has_answered:
             self._health.report_ok()
 
-    async def _ask_views(self) -> None:
-        await self._ask_all(VIEW_QUESTIONS)
+    async def _request_views(self) -> None:
+        await self._request_all(VIEW_POLLS)
 
-    async def _ask_slow(self) -> None:
+    async def _request_slow(self) -> None:
         if self._lead() in (None, self.name):
             left_out = {kind: times for kind, times in self._skips_left.items() if times}
             self._skips_left = {kind: times - 1 for kind, times in left_out.items()}
-            await self._ask_all(tuple(ask for ask in SLOW_QUESTIONS if ask.kind not in left_out))
+            await self._request_all(
+                tuple(send_request for send_request in SLOW_POLLS if send_request.kind not in left_out)
+            )
 
-    async def _ask_all(self, asks: tuple[PdQuestion, ...]) -> bool:
-        answered = [await self._ask(ask) for ask in asks]
+    async def _request_all(self, asks: tuple[PdPoll, ...]) -> bool:
+        answered = [await self._request(send_request) for send_request in asks]
         return all(answered)
 
-    async def _ask(self, ask: PdQuestion) -> bool:
+    async def _request(self, send_request: PdPoll) -> bool:
         url = self._choose_url()
         if url is None:
             return False
         began = self._clock.now()
-        method = "GET" if ask.post is None else "POST"
-        deadline = self._clock.to_real_seconds(ask.deadline_s)
-        answer = await self._client.ask_member(
+        method = "GET" if send_request.post is None else "POST"
+        deadline = self._clock.to_real_seconds(send_request.deadline_s)
+        answer = await self._client.request_member(
             self.name,
             url,
             method,
-            ask.path,
-            ask.post,
-            headers=ask.headers,
+            send_request.path,
+            send_request.post,
+            headers=send_request.headers,
             deadline_s=deadline,
-            count_only=ask.counted,
+            count_only=send_request.counted,
         )
-        kept = reduce_answer(ask, answer)
+        kept = reduce_answer(send_request, answer)
         if not answer.status:
             kept = await self._tls.explain(url, kept)
-        if not answer.status or (ask.kind == "stores" and "body" not in kept):
+        if not answer.status or (send_request.kind == "stores" and "body" not in kept):
             self._health.report_failure(f"{self.name}: {kept.get('error', '')} {kept.get('msg', '')}".strip())
-        elif ask.kind == "stores" and not answer.ok:
+        elif send_request.kind == "stores" and not answer.ok:
             self._health.report_failure(answer.failure)
         kept["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
-        if ask.counted and isinstance(kept.get("body"), int) and kept["body"] >= LONG_LIST_ITEMS:
-            self._skips_left[ask.kind] = LONG_LIST_FACTOR - 1
-        self._send(ask.kind, kept)
+        if send_request.counted and isinstance(kept.get("body"), int) and kept["body"] >= LONG_LIST_ITEMS:
+            self._skips_left[send_request.kind] = LONG_LIST_FACTOR - 1
+        self._send(send_request.kind, kept)
         return "body" in kept and kept.get("status") == 200
 
     def _send(self, kind: str, answer: dict[str, Any]) -> None:
         self._emit(Observation(self._clock.now(), self.name, kind, answer))
 
 
-def reduce_answer(ask: PdQuestion, answer: PdAnswer) -> dict[str, Any]:
+def reduce_answer(send_request: PdPoll, answer: PdAnswer) -> dict[str, Any]:
     """Return an answer as a flight record holds it."""
     if answer.error:
-        return {"error": answer.error, "msg": f"{ask.path}: {answer.message}" if answer.status else answer.message}
-    if answer.status == 404 and ask.absent is not None:
-        return {"status": 200, "body": ask.absent}
+        return {
+            "error": answer.error,
+            "msg": f"{send_request.path}: {answer.message}" if answer.status else answer.message,
+        }
+    if answer.status == 404 and send_request.absent is not None:
+        return {"status": 200, "body": send_request.absent}
     if not answer.ok:
         return {"status": answer.status, "body": answer.text}
     try:
-        return {"status": answer.status, "body": ask.reduce(answer.body)}
+        return {"status": answer.status, "body": send_request.reduce(answer.body)}
     except (ValueError, TypeError, AttributeError, KeyError) as error:
-        return {"error": BAD_ANSWER, "msg": f"{ask.path}: {str(error)[:200]}"}
+        return {"error": BAD_ANSWER, "msg": f"{send_request.path}: {str(error)[:200]}"}

@@ -22,8 +22,8 @@ from .clock import Clock
 from .crash_log import CrashLogSource
 from .host_pressure import HostSource
 from .instance_source import InstanceReader, SourceOutlet
-from .pace import PERIODS, Pace, RepeatedQuestion, Tempo
-from .pd import SQL_QUESTION, PdMemberProbe, StoreListTurn, reduce_answer
+from .pace import PERIODS, Pace, Poll, Tempo
+from .pd import SQL_POLL, PdMemberProbe, StoreListTurn, reduce_answer
 from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
@@ -124,7 +124,7 @@ class Sources:
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
         self._is_proxied = plan.instances is not None and load_traits(plan.instances.platform).is_proxied
-        self.regions = RegionSource(lambda path, count: self.pd.ask_any("GET", path, count_only=count), clock, emit)
+        self.regions = RegionSource(lambda path, count: self.pd.request_any("GET", path, count_only=count), clock, emit)
         self._region_watchers = 0
         self._is_eventful = False
         self._listed_placement: int | None = None  # as it was when the regions were last asked for
@@ -209,14 +209,14 @@ class Sources:
     async def _emit_ticks(self) -> None:
         """Emit how late the event loop is, which tells how reliable all other measured times are."""
         while True:
-            due = await self._clock.sleep_until_due(self._clock.now(), self._pace.get_period(RepeatedQuestion.TICK))
+            due = await self._clock.sleep_until_due(self._clock.now(), self._pace.get_period(Poll.TICK))
             now = self._clock.now()
             lag = max(0.0, (now - due) / self._clock.speed) * 1000
             self._emit(Observation(now, CONSOLE, "tick", {"lag_ms": round(lag, 1)}))
 
     async def _start_probes(self) -> None:
         """Start the probes of every server in the address book."""
-        health = HealthReporter("probes", self._emit, self._clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
+        health = HealthReporter("probes", self._emit, self._clock, PERIODS[Poll.PUBLISHED_PORT].full)
         while True:
             await self.directory.changed.wait()
             self.directory.changed.clear()
@@ -265,10 +265,10 @@ class Sources:
         """Without a platform, ask PD's etcd for the TiDBs. A cluster without any adds nothing to the record."""
         has_listed = False
         while True:
-            answer = await self.pd.ask_any("POST", SQL_QUESTION.path, SQL_QUESTION.post, api="")
-            kept = reduce_answer(SQL_QUESTION, answer)
+            answer = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
+            kept = reduce_answer(SQL_POLL, answer)
             if answer.ok and (has_listed := has_listed or bool(kept.get("body"))):
-                self._emit(Observation(self._clock.now(), answer.member, SQL_QUESTION.kind, kept))
+                self._emit(Observation(self._clock.now(), answer.member, SQL_POLL.kind, kept))
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:

@@ -46,7 +46,7 @@ async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -
     """
     connection = Connection(tls)
     try:
-        return await connection.ask(url, path, deadline_s)
+        return await connection.send_request(url, path, deadline_s)
     finally:
         connection.close()
 
@@ -86,21 +86,21 @@ class Connection:
             self._bare.close()
             self._bare = None
 
-    async def ask(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
+    async def send_request(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         """Send `GET path`, connecting first if necessary. Never raises for network errors."""
         if self._streams is None and self._tls.get_context(url) is None and _is_address(url):
-            answer = await self._ask_plain(url, path, deadline_s)
+            answer = await self._request_plain(url, path, deadline_s)
             if answer.get("status") != 400:  # the body of a 400 may say that the port speaks TLS
                 return answer
             self.close()
-        return await self._ask_by_stream(url, path, deadline_s)
+        return await self._request_by_stream(url, path, deadline_s)
 
-    async def _ask_plain(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
+    async def _request_plain(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         began = time.perf_counter()
         if self._bare is None:
             self._bare = BareConnection(parse_address(url), held=self._held)
         try:
-            got = await self._bare.ask(_build_request(url, path, self._held), deadline_s)
+            got = await self._bare.send_request(_build_request(url, path, self._held), deadline_s)
             answer = _parse_status_line(got.partition(b"\n")[0])
         except (OSError, ValueError, EOFError) as error:
             answer = _describe_failure(error, self._bare.phase, url)
@@ -109,7 +109,7 @@ class Connection:
             self.close()
         return answer
 
-    async def _ask_by_stream(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
+    async def _request_by_stream(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         began = time.perf_counter()
         phase = "ConnectTimeout"
         try:

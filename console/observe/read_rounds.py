@@ -37,7 +37,7 @@ class OpenRead:
 
     region: SampledRegion
     began: float
-    has_asked_all: bool = False  # whether it has gone to every store of its region
+    has_polled_all: bool = False  # whether it has gone to every store of its region
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class ReadRounds:
     def repeat_open_reads(self) -> None:
         """Send each open read to all stores of its region."""
         for read in list(self._open.values()):
-            self._ask_all(read)
+            self._request_all(read)
 
     def end_round(self, seconds: float) -> ReadRound:
         """Return the result of the round, which has lasted so long."""
@@ -134,8 +134,8 @@ class ReadRounds:
             return
         if is_served:
             self._end_read(read, request.store)
-        elif not read.has_asked_all:
-            self._ask_all(read)
+        elif not read.has_polled_all:
+            self._request_all(read)
 
     def _count_rounds_open(self) -> int:
         """Return in how many rounds the oldest open read has been open, with the present one."""
@@ -147,8 +147,8 @@ class ReadRounds:
         self._open[region.key] = read
         self._send(ReadRequest(read, region.leader))
 
-    def _ask_all(self, read: OpenRead) -> None:
-        read.has_asked_all = True
+    def _request_all(self, read: OpenRead) -> None:
+        read.has_polled_all = True
         for store in self._list_voters(read.region.key) or [read.region.leader]:
             self._send(ReadRequest(read, store))
 

@@ -123,7 +123,7 @@ class ReadingClient:
     async def _list_regions(self) -> list[RegionRoute]:
         """Return the next page of PD's regions. The pages of a large cluster take turns, and so do its stores."""
         path = f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key={quote(self._next_page, safe='')}"
-        answer = await self._pd.ask_any("GET", path)
+        answer = await self._pd.request_any("GET", path)
         rows = read_list(read_mapping(answer.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if answer.ok else []
         regions = [region for region in map(parse_region, rows) if region is not None]
         self._next_page = regions[-1].end if regions else b""

@@ -33,14 +33,14 @@ def choose_period_s(total: int) -> float:
 class RegionSource:
     """Emits one observation for each list of regions, and for each failure to get one."""
 
-    def __init__(self, ask: AskPd, clock: Clock, emit: Emit) -> None:
-        self._ask = ask
+    def __init__(self, send_request: AskPd, clock: Clock, emit: Emit) -> None:
+        self._request = send_request
         self._clock = clock
         self._emit = emit
 
     async def emit_list(self) -> int:
         """List the regions once, and return their number; 0 if PD does not tell it."""
-        counted = await self._ask("/regions/count", False)
+        counted = await self._request("/regions/count", False)
         total = 0
         try:
             total = reduce_count(_require_body(counted))
@@ -51,13 +51,13 @@ class RegionSource:
         return total
 
     async def _read_body(self, path: str, count_only: bool = False) -> Any:
-        return _require_body(await self._ask(path, count_only))
+        return _require_body(await self._request(path, count_only))
 
     async def _read_rows(self, total: int) -> list[dict[str, Any]]:
         hot = [
             region
             for flow in ("read", "write")
-            for region in list_hot_regions((await self._ask(f"/hotspot/regions/{flow}", False)).body, total)
+            for region in list_hot_regions((await self._request(f"/hotspot/regions/{flow}", False)).body, total)
         ]
         operators = map_operators(await self._read_body("/operators"))
         rows = reduce_region_rows(await self._read_body(f"/regions/key?limit={caps.MAX_LISTED_REGIONS}"))
@@ -73,7 +73,7 @@ class RegionSource:
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
         """Return the first regions with these ids, and those that fail one of PD's checks."""
-        answers = [await self._ask(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
+        answers = [await self._request(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
         # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
         rows = [reduce_region(_require_body(answer)) for answer in answers if answer.status != HTTPStatus.NOT_FOUND]
         for check in TROUBLE_CHECKS:

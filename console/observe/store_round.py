@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping
 
 from .clock import Clock
-from .pace import Pace, RepeatedQuestion, Tempo
+from .pace import Pace, Poll, Tempo
 from .supervised_source import Tasks, repeat_every
 from .tikv import ServerProbe
 
@@ -40,7 +40,7 @@ class StoreRound:
         self._clock = clock
         self._pace = pace
         self._probes: dict[str, ServerProbe] = {}
-        self._asked_at: dict[str, float] = {}
+        self._requested_at: dict[str, float] = {}
         self._waiting: list[str] = []  # the rest of this round, the next store last
         self._measured: set[str] = set()  # the suspects whose metrics are read
         self._tasks = Tasks()
@@ -48,19 +48,19 @@ class StoreRound:
     async def run(self) -> None:
         """Probe until cancelled."""
         try:
-            await repeat_every(self._clock, lambda: self._pace.get_period(RepeatedQuestion.ONLY_PORT), self._ask_next)
+            await repeat_every(self._clock, lambda: self._pace.get_period(Poll.ONLY_PORT), self._request_next)
         finally:
             await asyncio.shield(self._tasks.close())
 
-    async def _ask_next(self) -> None:
+    async def _request_next(self) -> None:
         suspects = sorted(name for name in {*self._list_suspects(), *self._pace.unhealthy} if name in self._urls)
-        due = sorted(suspects, key=lambda name: self._asked_at.get(name, 0.0))[:SUSPECTS_PER_BEAT]
+        due = sorted(suspects, key=lambda name: self._requested_at.get(name, 0.0))[:SUSPECTS_PER_BEAT]
         self._waiting = self._waiting or list(self._urls)[::-1]
         in_turn = 1 if self._pace.tempo is Tempo.IDLE else STORES_PER_BEAT
         due += [self._waiting.pop() for _ in range(min(in_turn, len(self._waiting)))]
         for name in due:
-            self._asked_at[name] = self._clock.now()
-            self._tasks.start(name, self._get_probe(name).ask_status())
+            self._requested_at[name] = self._clock.now()
+            self._tasks.start(name, self._get_probe(name).request_status())
         await self._choose_measured(set(suspects[:SUSPECTS_PER_BEAT]))
 
     async def _choose_measured(self, names: set[str]) -> None:

@@ -15,7 +15,7 @@ from console.tikv.tls import NO_TLS, TlsAccess
 from . import probe
 from .clock import Clock
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
-from .pace import FIXED_PACE, Pace, RepeatedQuestion
+from .pace import FIXED_PACE, Pace, Poll
 from .supervised_source import Emit, HealthReporter, supervise
 from .tikv_metrics import StoreMetricsSource
 from .tls_check import TlsCheck
@@ -52,8 +52,8 @@ class ServerProbe:
 
     async def run(self) -> None:
         """Probe the server until cancelled."""
-        status = self._repeat(self._get_status_period, self.ask_status)
-        direct = self._repeat(self._reach.get_own_address_period, self._reach.ask_directly, DIRECT_OFFSET_S)
+        status = self._repeat(self._get_status_period, self.request_status)
+        direct = self._repeat(self._reach.get_own_address_period, self._reach.request_directly, DIRECT_OFFSET_S)
         async with asyncio.TaskGroup() as group:
             for work in (status, direct, self._watch_idle_connection):
                 group.create_task(supervise(self.name, self._health, work))
@@ -69,7 +69,7 @@ class ServerProbe:
         self, period_s: Callable[[], float], once: Callable[[], Awaitable[None]], offset_s: float = 0.0
     ) -> Callable[[], Awaitable[None]]:
         async def repeat() -> None:
-            first = self._pace.choose_first_delay(RepeatedQuestion.PUBLISHED_PORT) + offset_s
+            first = self._pace.choose_first_delay(Poll.PUBLISHED_PORT) + offset_s
             await self._clock.sleep(first)
             await self._pace.repeat(self._clock, period_s, once, first)
 
@@ -79,10 +79,10 @@ class ServerProbe:
         return self._reach.get_port_period(self._pace.get_share(self.name))
 
     async def _watch_idle_connection(self) -> None:
-        await self._clock.sleep(self._pace.choose_first_delay(RepeatedQuestion.PUBLISHED_PORT))
+        await self._clock.sleep(self._pace.choose_first_delay(Poll.PUBLISHED_PORT))
         await self._reach.watch_idle_connection()
 
-    async def ask_status(self) -> None:
+    async def request_status(self) -> None:
         """Ask the status port once."""
         url = self._url()
         if url is None:

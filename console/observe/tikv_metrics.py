@@ -21,7 +21,7 @@ from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS, TlsAccess
 
 from .clock import Clock
-from .pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
+from .pace import FIXED_PACE, PERIODS, Pace, Poll
 from .supervised_source import Emit, HealthReporter, SourceError, repeat_every
 
 UNSERVED_PERIOD_S = 60.0
@@ -253,19 +253,19 @@ class StoreMetricsSource:
         self._clock = clock
         self._emit = emit
         self._tls = tls
-        self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[RepeatedQuestion.STORE_METRICS].full)
+        self.health = HealthReporter(f"{name} metrics", emit, clock, PERIODS[Poll.STORE_METRICS].full)
 
     async def run(self) -> None:
         """Read the metrics until cancelled."""
         connections = HttpConnections(self._tls)
         try:
-            await self._clock.sleep(self._pace.choose_first_delay(RepeatedQuestion.STORE_METRICS))
+            await self._clock.sleep(self._pace.choose_first_delay(Poll.STORE_METRICS))
             await repeat_every(self._clock, self._get_period, lambda: self._observe_once(connections))
         finally:
             await connections.close()
 
     def _get_period(self) -> float:
-        return self._pace.get_period(RepeatedQuestion.STORE_METRICS, share=self._pace.get_share())
+        return self._pace.get_period(Poll.STORE_METRICS, share=self._pace.get_share())
 
     async def _observe_once(self, connections: HttpConnections) -> None:
         await self._clock.sleep(SCRAPE_DELAY_S)

@@ -56,18 +56,18 @@ class ModelTools:
             path = arguments.get("path")
             if path not in PD_PATHS:
                 return f"no such path; there are {', '.join(PD_PATHS)}"
-            return await self._ask_pd(str(path))
+            return await self._request_pd(str(path))
         if name == "region_check":
             region = arguments.get("region")
             if not isinstance(region, int):
                 return "region: a number is expected"
-            return await self._ask_pd(f"region/id/{region}")
+            return await self._request_pd(f"region/id/{region}")
         if name == "log_tail":
             return await self._read_log_tail(str(arguments.get("component")), arguments.get("lines"))
         return f"no such tool: {clean_line(name, 40)}"
 
-    async def _ask_pd(self, path: str) -> str:
-        answer = await self._pd.ask_any("GET", f"/{path}")
+    async def _request_pd(self, path: str) -> str:
+        answer = await self._pd.request_any("GET", f"/{path}")
         reply = f"{answer.member} answered {answer.status}: {_format_body(answer)}" if answer.status else answer.failure
         return clean_line(" ".join(reply.split()), MAX_ANSWER_LENGTH)
 

@@ -75,7 +75,7 @@ Outcome = dict[str, Any]
 OutcomeHandler = Callable[[Outcome], None]
 
 
-class TimedQuestion:
+class TimedRequest:
     """A request under way. `on_end` receives its answer, or the error of the phase in which it was at the deadline."""
 
     def __init__(
@@ -96,16 +96,16 @@ class TimedQuestion:
         try:
             wait = cast(_TimelineWait, self._work.send(None))
         except StopIteration as end:
-            self._finish_question(cast(Outcome, end.value))
+            self._finish_poll(cast(Outcome, end.value))
         else:
             self._next = self._world.kernel.call_later(wait.seconds, self._run_step)
 
     def _time_out(self) -> None:
         self._next.cancel()
         self._work.close()
-        self._finish_question({"error": self.phase, "msg": ""})
+        self._finish_poll({"error": self.phase, "msg": ""})
 
-    def _finish_question(self, outcome: Outcome) -> None:
+    def _finish_poll(self, outcome: Outcome) -> None:
         self._deadline_timer.cancel()
         outcome["rtt_ms"] = round((self._world.now - self._began) * 1000, 2)
         self._on_end(outcome)
@@ -145,23 +145,25 @@ class VirtualClient:
         self._members: dict[str, PdPort] = {}
         self._stores: dict[str, StatusPort] = {}
 
-    def ask_member(self, member: PdMember, asked: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
+    def request_member(
+        self, member: PdMember, requested: WireRequest, deadline_s: float, on_end: OutcomeHandler
+    ) -> None:
         """Send a request to a PD member."""
         port = self._members.setdefault(member.name, PdPort(self.world, self.clock, member))
 
         async def answer() -> WireAnswer:
-            return await port.answer_request(asked, _FAKE_REQUEST)
+            return await port.answer_request(requested, _FAKE_REQUEST)
 
-        self._ask_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
+        self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
 
-    def ask_store(self, node: StoreNode, asked: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
+    def request_store(self, node: StoreNode, requested: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's status port."""
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
 
         async def answer() -> WireAnswer:
-            return port.answer_request(asked)
+            return port.answer_request(requested)
 
-        self._ask_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
+        self._request_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's raw API. Its outcome has the status 200 if it was served."""
@@ -175,9 +177,9 @@ class VirtualClient:
                 await self.clock.sleep(deadline_s / 2)
             return WireAnswer(503 if answers[0].error else 200, b"")
 
-        self._ask_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
+        self._request_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 
-    def _ask_container(
+    def _request_container(
         self,
         container: SimContainer,
         port: int,
@@ -186,17 +188,17 @@ class VirtualClient:
         deadline_s: float,
         on_end: OutcomeHandler,
     ) -> None:
-        questions: list[TimedQuestion] = []
+        polls: list[TimedRequest] = []
 
         def set_phase(name: str) -> None:
-            questions[0].phase = name
+            polls[0].phase = name
 
         def handle_outcome(outcome: Outcome) -> None:
             on_end(outcome if self.published else {**outcome, **self._measure_path(container, port)})
 
         work = self._run_exchange(container, port, answer, draw_cpu_delay, set_phase)
-        questions.append(TimedQuestion(self.world, work, deadline_s, handle_outcome))
-        questions[0].start()
+        polls.append(TimedRequest(self.world, work, deadline_s, handle_outcome))
+        polls[0].start()
 
     async def _run_exchange(
         self,

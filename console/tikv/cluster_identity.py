@@ -24,9 +24,9 @@ class ClusterReplacedError(PlatformError):
         super().__init__(f"the cluster was replaced ({evidence}); the new one was left alone")
 
 
-async def ask_cluster_id(pd: PdClient) -> str:
+async def request_cluster_id(pd: PdClient) -> str:
     """Return the id of the cluster whose PD answers now. Raises PlatformError."""
-    answer = await pd.ask_any("GET", "/members")
+    answer = await pd.request_any("GET", "/members")
     cluster_id = read_cluster_id(answer.body)
     is_number = cluster_id.isascii() and cluster_id.isdecimal() and len(cluster_id) <= len(str(MAX_CLUSTER_ID))
     if not is_number or int(cluster_id) > MAX_CLUSTER_ID:
@@ -56,7 +56,7 @@ class ClusterIdentity:
     async def prove(self) -> None:
         """Ask PD for its id. Raises ClusterReplacedError, and PlatformError if PD does not tell it."""
         self.raise_if_replaced()
-        if self.cluster_id and (found := await ask_cluster_id(self._pd)) != self.cluster_id:
+        if self.cluster_id and (found := await request_cluster_id(self._pd)) != self.cluster_id:
             self._note_other_id(found)
             self.raise_if_replaced()
 
@@ -76,7 +76,7 @@ class ClusterIdentity:
     async def ask_pd(self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None) -> PdAnswer:
         """Send a request only to a member that has just told the id. Raises ClusterReplacedError."""
         self.raise_if_replaced()
-        answer = await self._pd.ask_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)
+        answer = await self._pd.request_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)
         if answer.error == OTHER_CLUSTER:
             self._note_other_id(answer.message)
             self.raise_if_replaced()

@@ -73,7 +73,8 @@ NO_MEMBER = PdAnswer("PD", error="NoMember", message="no running PD member is kn
 class PdClient:
     """A client of the HTTP API of PD's members.
 
-    `ask_any` tries one member after the other, beginning with the last one that answered, until an answer is decisive.
+    `request_any` tries one member after the other, beginning with the last one that answered, until an answer is
+    decisive.
     """
 
     # Returns the base URL of each member by name; it is called for every request, since members change.
@@ -86,7 +87,7 @@ class PdClient:
     def __post_init__(self) -> None:
         self._connections = HttpConnections(self.tls)
 
-    async def ask_any(
+    async def request_any(
         self,
         method: str,
         path: str,
@@ -110,7 +111,7 @@ class PdClient:
                 if answer.error == OTHER_CLUSTER:
                     return answer
                 continue
-            answer = await self.ask_member(
+            answer = await self.request_member(
                 name, members[name], method, api + path, body, deadline_s=deadline_s, count_only=count_only
             )
             if answer.decided:
@@ -120,7 +121,7 @@ class PdClient:
 
     async def _check_member(self, member: str, url: str, cluster_id: str, deadline_s: float | None) -> PdAnswer | None:
         """Return None if a member tells this cluster id; else the answer that stands for a request to it."""
-        answer = await self.ask_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
+        answer = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
         found = read_cluster_id(answer.body)
         if not found:
             return PdAnswer(member, error=NO_CLUSTER_ID, message=answer.failure.removeprefix(f"{member}: "))
@@ -128,7 +129,7 @@ class PdClient:
             return PdAnswer(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
         return None
 
-    async def ask_member(
+    async def request_member(
         self,
         member: str,
         url: str,
@@ -234,7 +235,7 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     Raises ValueError for URLs of several clusters.
     """
     urls = list(urls)
-    answers = await _ask_for_members(client, urls)
+    answers = await _request_members(client, urls)
     url_by_cluster = {read_cluster_id(body): url for url, body in reversed(answers.items()) if read_cluster_id(body)}
     if len(url_by_cluster) > 1:
         named = " and ".join(reversed(url_by_cluster.values()))
@@ -256,7 +257,7 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     # PD lists addresses of the cluster's own network, which may not be reachable from here. Unreachable members are not
     # polled; the other members report on them.
     pings = await asyncio.gather(
-        *(client.ask_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in others.items())
+        *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in others.items())
     )
     found = {a.member: others[a.member] for a in pings if a.status} | given
     if proxies and not names & found.keys():  # whichever member it asks, the answers are the leader's
@@ -265,12 +266,12 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     return found
 
 
-async def _ask_for_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
+async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
     """Return each URL's list of members. The names of a whole session rest on it, so late ones are asked again."""
-    answers = {url: await client.ask_member(url, url, "GET", f"{PD_API}/members") for url in urls}
+    answers = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
     if not any(answer.ok for answer in answers.values()):
         for url in [url for url in urls if answers[url].error == "ReadTimeout"]:
-            answers[url] = await client.ask_member(url, url, "GET", f"{PD_API}/members")
+            answers[url] = await client.request_member(url, url, "GET", f"{PD_API}/members")
     return {url: answer.body for url, answer in answers.items()}
 
 
@@ -280,7 +281,7 @@ async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tupl
     Args:
         listed: The name and the URL of each member, by its id.
     """
-    own = (await client.ask_member(url, url, "POST", "/v3/maintenance/status", {})).body
+    own = (await client.request_member(url, url, "POST", "/v3/maintenance/status", {})).body
     member_id = str(read_mapping(read_mapping(own).get("header")).get("member_id"))
     if member_id in listed:
         return listed[member_id][0]

@@ -46,7 +46,7 @@ class RegionRoute:
 async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
     """Return the region of a key as PD describes it now; None if it does not tell."""
     try:
-        answer = await pd.ask_any("GET", f"/region/key/{quote(key, safe='')}")
+        answer = await pd.request_any("GET", f"/region/key/{quote(key, safe='')}")
     except PlatformError:
         return None
     region = parse_region(answer.body) if answer.ok else None

@@ -35,7 +35,7 @@ HOSTILE_ANSWERS = [
 async def test_pd(first: bytes, more: bytes, said: str) -> None:
     async with serve_bytes(first, more) as where:
         client = PdClient(use_fixed_members({}), deadline_s=10)
-        answer = await client.ask_member("pd0", f"http://{where}", "GET", "/stores")
+        answer = await client.request_member("pd0", f"http://{where}", "GET", "/stores")
         await client.close()
     assert answer.error == "BadAnswer"
     assert said in answer.message

@@ -43,7 +43,7 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
             count = sum(learners.values()) if path.endswith("learner-peer") else 0
             return PdAnswer("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
 
-        lab.pd.ask_any = lambda method, path, *_, **__: answer(method, path)
+        lab.pd.request_any = lambda method, path, *_, **__: answer(method, path)
         order = replace(build_order(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
         oracle = SettlingChecker(order, lab, None)
         await oracle.prepare()

@@ -26,7 +26,7 @@ async def test_before_there_are_requests_nobody_guesses(lab: DockerLab, monkeypa
     async def answer_with_panic(*_: object, **__: object) -> PdAnswer:
         return PdAnswer("pd0", 500, None, "runtime error: invalid memory address")
 
-    monkeypatch.setattr(lab.pd, "ask_any", answer_with_panic)
+    monkeypatch.setattr(lab.pd, "request_any", answer_with_panic)
     with pytest.raises(PlatformError):
         await lab.pd_queries.find_hottest_store()
 

@@ -23,15 +23,15 @@ async def test_an_error_after_its_only_caller_has_gone_is_neither_kept_nor_compl
     async def succeed() -> str:
         return "an answer"
 
-    caller = asyncio.create_task(lab.ask_once("a question", fail))
+    caller = asyncio.create_task(lab.request_once("a question", fail))
     await asyncio.sleep(0)
     caller.cancel()
     with pytest.raises(asyncio.CancelledError):
         await caller
     answered.set()
     await asyncio.sleep(0.01)
-    assert await lab.ask_once("a question", succeed) == "an answer"
-    assert await lab.ask_once("a question", fail) == "an answer"
+    assert await lab.request_once("a question", succeed) == "an answer"
+    assert await lab.request_once("a question", fail) == "an answer"
     assert not complaints
 
 
@@ -40,5 +40,5 @@ async def test_an_error_reaches_every_caller_who_waits(lab: DockerLab) -> None:
         await asyncio.sleep(0)
         raise PlatformError("no answer")
 
-    answers = await asyncio.gather(*(lab.ask_once("another", fail) for _ in range(3)), return_exceptions=True)
+    answers = await asyncio.gather(*(lab.request_once("another", fail) for _ in range(3)), return_exceptions=True)
     assert [str(a) for a in answers] == ["no answer"] * 3

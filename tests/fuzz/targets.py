@@ -33,11 +33,11 @@ from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
 from console.model.text import clean_line
 from console.observe.pd import (
-    LOCAL_QUESTIONS,
-    SLOW_QUESTIONS,
-    SQL_QUESTION,
-    STORE_QUESTIONS,
-    VIEW_QUESTIONS,
+    LOCAL_POLLS,
+    SLOW_POLLS,
+    SQL_POLL,
+    STORE_POLLS,
+    VIEW_POLLS,
     reduce_answer,
 )
 from console.observe.record import RecordError, read_record
@@ -80,9 +80,8 @@ class Target:
 
 
 PD_QUESTIONS = {
-    ask.path.removeprefix("/pd/api/v1"): ask
-    for ask in (*LOCAL_QUESTIONS, *STORE_QUESTIONS, *VIEW_QUESTIONS, *SLOW_QUESTIONS)
-} | {SQL_QUESTION.kind: SQL_QUESTION}
+    ask.path.removeprefix("/pd/api/v1"): ask for ask in (*LOCAL_POLLS, *STORE_POLLS, *VIEW_POLLS, *SLOW_POLLS)
+} | {SQL_POLL.kind: SQL_POLL}
 
 
 @cache
@@ -95,7 +94,7 @@ def read_pd_answers() -> list[list[Any]]:
         with contextlib.suppress(KeyError, ValueError):
             given.append([path, json.loads(found[path])])
     entry = {"key": "L3RvcG9sb2d5L3RpZGIvYTo0MDAwL2luZm8=", "value": "eyJzdGF0dXNfcG9ydCI6MTAwODB9"}
-    given.append([SQL_QUESTION.kind, {"kvs": [entry]}])
+    given.append([SQL_POLL.kind, {"kvs": [entry]}])
     given.append(["/v3/maintenance/status", {"leader": "11", "raftTerm": "7"}])
     given.append(["/config/schedule", {"leader-schedule-limit": 4, "store-limit": {"1": {"add-peer": 15.0}}}])
     return given

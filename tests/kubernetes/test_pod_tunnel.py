@@ -163,7 +163,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
     try:
         async with asyncio.timeout(PATIENCE_S):
-            while "being opened" in (answer := await lab.pd.ask_any("GET", "/stores")).text:
+            while "being opened" in (answer := await lab.pd.request_any("GET", "/stores")).text:
                 continue
         assert said in answer.text
         assert await read_reach(await find_store(lab)) is Reach.UNKNOWN

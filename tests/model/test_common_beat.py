@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.own_process import BEAT_S, QUESTION_PERIOD_S, calculate_beat_delay
+from console.model.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_delay
 
 
 @given(st.floats(0, 1e7), st.sampled_from([0.01, 0.03, 0.25, 0.5, 2.0]))
@@ -28,5 +28,5 @@ def test_everybody_wakes_on_a_beat_and_after_some_rest(now: float, seconds: floa
 @given(now=st.floats(0, 1e7))
 def test_what_is_done_seldom_is_not_done_where_clusters_are_asked(seconds: float, now: float) -> None:
     with patch.object(time, "monotonic", return_value=now):
-        off = (now + calculate_beat_delay(seconds)) % QUESTION_PERIOD_S
-    assert min(off, QUESTION_PERIOD_S - off) == pytest.approx(BEAT_S, abs=1e-5)
+        off = (now + calculate_beat_delay(seconds)) % POLL_PERIOD_S
+    assert min(off, POLL_PERIOD_S - off) == pytest.approx(BEAT_S, abs=1e-5)

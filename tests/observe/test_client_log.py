@@ -21,11 +21,11 @@ class Logs:
     """The log of one container cannot be read, every other one has a line."""
 
     def __init__(self, unreadable: str) -> None:
-        self.unreadable, self.asked = unreadable, list[str]()
+        self.unreadable, self.requested = unreadable, list[str]()
 
     async def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         del tail
-        self.asked.append(container)
+        self.requested.append(container)
         if container == self.unreadable:
             raise PlatformError("configured logging driver does not support reading", 501)
         yield "a line of the client"
@@ -52,5 +52,5 @@ async def test_it_is_said_once_and_the_next_container_is_read(monkeypatch: pytes
     client = replace(client, id="second")
     async with asyncio.timeout(10):
         await seen.wait()
-    assert logs.asked == ["first", "second"]
+    assert logs.requested == ["first", "second"]
     source.cancel()

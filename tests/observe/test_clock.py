@@ -1,4 +1,4 @@
-"""Test that repeated questions fall on common beats, so that their tasks wake together."""
+"""Test that repeated polls fall on common beats, so that their tasks wake together."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ async def test_with_the_right_certificates(pki: Path, mutual: bool) -> None:
         url = f"https://127.0.0.1:{port}"
         assert (await probe.get(url, "/x", 3.0, tls))["status"] == 200
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
-        assert (await client.ask_any("GET", "/x")).body == {}
+        assert (await client.request_any("GET", "/x")).body == {}
         await client.close()
 
 
@@ -128,7 +128,7 @@ async def test_a_certificate_made_out_to_what_the_engine_calls_it(tmp_path: Path
         for _ in range(2):  # the second request already knows the name
             assert (await probe.get(url, "/x", 3.0, tls))["status"] == 200
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
-        assert (await client.ask_any("GET", "/x")).ok
+        assert (await client.request_any("GET", "/x")).ok
         await client.close()
 
 
@@ -142,7 +142,7 @@ async def test_a_certificate_made_out_to_somebody_else_stays_refused(tmp_path: P
         tls.add_names(url, ("tikv1", "172.30.0.12:20160"))
         assert (await probe.get(url, "/x", 3.0, tls))["error"] == probe.BAD_TLS
         client = PdClient(use_fixed_members({"pd0": url}), tls=tls)
-        assert "mismatch" in (await client.ask_any("GET", "/x")).message
+        assert "mismatch" in (await client.request_any("GET", "/x")).message
         await client.close()
 
 

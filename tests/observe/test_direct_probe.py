@@ -40,14 +40,14 @@ async def test_what_was_never_reached_at_its_own_address_is_not_told() -> None:
     async with serve_answer() as (url, _):
         there: list[str | None] = [None]
         reach = DirectProbe("pd0", "/pd/api/v1/ping", lambda: url, lambda: there[0], Clock(), seen.append)
-        await reach.ask_directly()
+        await reach.request_directly()
         there[0] = "http://127.0.0.1:1"
-        await reach.ask_directly()
+        await reach.request_directly()
         assert seen == []
         there[0] = url
-        await reach.ask_directly()
+        await reach.request_directly()
         there[0] = "http://127.0.0.1:1"
-        await reach.ask_directly()
+        await reach.request_directly()
     assert [(o.kind, "status" in o.data) for o in seen] == [("direct", True), ("direct", False)]
 
 
@@ -97,44 +97,44 @@ def test_a_pd_member_that_hangs_is_told_from_one_that_is_cut_off() -> None:
         assert fold_all(stream).get_probe("pd1", "direct").misses == 8
 
 
-async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, asked: list[int]) -> None:
-    """Serve and keep connections open, as TiKV and PD do; note the connection of each question."""
-    number = len({*asked}) + 1
+async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, requested: list[int]) -> None:
+    """Serve and keep connections open, as TiKV and PD do; note the connection of each poll."""
+    number = len({*requested}) + 1
     while await reader.readline():
         while (await reader.readline()).strip():
             continue
-        asked.append(number)
+        requested.append(number)
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
     writer.close()
 
 
 async def test_a_process_is_asked_over_the_connection_that_is_there_and_the_kernel_tells_of_its_path() -> None:
     """The delay of the path is measured apart from the speed of the process."""
-    asked: list[int] = []
-    server = await asyncio.start_server(lambda r, w: keeps(r, w, asked), "127.0.0.1", 0)
+    requested: list[int] = []
+    server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     path = HeldConnection("/status")
-    answers = [await path.ask(url, 1.0) for _ in range(3)]
+    answers = [await path.send_request(url, 1.0) for _ in range(3)]
     assert [a["status"] for a in answers] == [200, 200, 200]
-    assert asked == [1, 1, 1]
+    assert requested == [1, 1, 1]
     if direct_probe.read_tcp_info(socket.socket()) is not None:  # Linux
         assert all(a["resent"] == 0 and a["path_ms"] < 50 for a in answers)
     server.close()
 
 
 async def test_where_a_held_connection_gets_no_answer_a_fresh_one_says_at_which_step_it_fails() -> None:
-    asked: list[int] = []
-    server = await asyncio.start_server(lambda r, w: keeps(r, w, asked), "127.0.0.1", 0)
+    requested: list[int] = []
+    server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     path = HeldConnection("/status")
-    assert (await path.ask(url, 1.0))["status"] == 200
+    assert (await path.send_request(url, 1.0))["status"] == 200
     server.close()
     server.close_clients() if hasattr(server, "close_clients") else None
     for task in asyncio.all_tasks():
         if "keeps" in repr(task.get_coro()):
             task.cancel()
     await asyncio.sleep(0.05)
-    assert (await path.ask(url, 1.0))["error"] == "ConnectError"
+    assert (await path.send_request(url, 1.0))["error"] == "ConnectError"
 
 
 async def test_once_a_new_idle_connection_is_held_the_death_before_it_is_over() -> None:

@@ -12,7 +12,7 @@ import pytest_asyncio
 from console.model.observation import Observation
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
-from console.observe.pace import PERIODS, Periods, RepeatedQuestion
+from console.observe.pace import PERIODS, Periods, Poll
 from console.platforms.docker import source as docker
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.project import ComposeProject
@@ -85,7 +85,7 @@ class WatchedSource:
 
 
 async def test_at_rest_the_list_is_enough(bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(PERIODS, RepeatedQuestion.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(6)
@@ -98,7 +98,7 @@ async def test_at_rest_the_list_is_enough(bed: SimBed, engine: CountingEngine, m
 async def test_without_events_each_is_looked_at_every_time(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, RepeatedQuestion.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
     engine.deaf = True
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
@@ -108,7 +108,7 @@ async def test_without_events_each_is_looked_at_every_time(
 async def test_now_and_then_all_are_looked_at(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(PERIODS, RepeatedQuestion.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 0.0)
     async with WatchedSource(engine, bed.project) as watching:
         await watching.wait_for_lists(3)
@@ -130,8 +130,8 @@ async def test_statistics_are_read_in_turn_only_where_none_waits_for_a_collector
     version: str, in_one_call: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Seven samples in turn take Docker 20.10 seven seconds, and all would be dated by the last."""
-    monkeypatch.setitem(PERIODS, RepeatedQuestion.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
-    monkeypatch.setitem(PERIODS, RepeatedQuestion.STATISTICS, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
+    monkeypatch.setitem(PERIODS, Poll.STATISTICS, Periods(0.1, 0.1, 0.1, 0.1))
     bed = SimBed(engine=version)
     engine = CollectingEngine(find_endpoint(bed.docker_host))
     try:

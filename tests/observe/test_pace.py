@@ -1,4 +1,4 @@
-"""Test the pace of questions: full for a few components, shared by many, and full for one that does not answer."""
+"""Test the pace of polls: full for a few components, shared by many, and full for one that does not answer."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from console.observe.pace import (
     PERIODS,
     SLOW_ANSWER_MS,
     Pace,
-    RepeatedQuestion,
+    Poll,
     Tempo,
 )
 
-PORT = RepeatedQuestion.PUBLISHED_PORT
+PORT = Poll.PUBLISHED_PORT
 
 
 @pytest.mark.parametrize(
     ("number", "share"),
     [(1, 1), (FULL_PACE_PROCESSES, 1), (10 * FULL_PACE_PROCESSES, 10), (1000, 1000 / FULL_PACE_PROCESSES)],
 )
-def test_questions_a_second_are_bounded(number: int, share: float) -> None:
+def test_polls_a_second_are_bounded(number: int, share: float) -> None:
     pace = Pace(lambda: number)
     assert pace.get_share() == pytest.approx(share)
     assert pace.get_period(PORT, share=pace.get_share()) == pytest.approx(0.25 * share)
@@ -56,7 +56,7 @@ def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str,
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
-    assert pace.get_period(RepeatedQuestion.PD_STORES, unit_s=2.0) == 4.0
+    assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
     assert pace.get_period(PORT, share=40) == 10.0, "many share the limit, so it is longer than that anyway"
     pace.note_answer("tikv1", sign)
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
@@ -65,7 +65,7 @@ def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str,
     assert pace.tempo is Tempo.CALM
 
 
-def test_a_failure_that_is_no_news_any_more_costs_half_the_questions() -> None:
+def test_a_failure_that_is_no_news_any_more_costs_half_the_polls() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
@@ -110,21 +110,21 @@ def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
 
 
 async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> None:
-    pace, clock, asked = Pace(lambda: 3), Clock(), asyncio.Event()
+    pace, clock, requested = Pace(lambda: 3), Clock(), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
     pace.set_operator_idle(True)
 
-    async def note_question() -> None:
-        asked.set()
+    async def note_poll() -> None:
+        requested.set()
 
-    beat = asyncio.create_task(pace.repeat(clock, lambda: 3600.0 if pace.tempo is Tempo.IDLE else 0.25, note_question))
-    await asked.wait()
-    asked.clear()
+    beat = asyncio.create_task(pace.repeat(clock, lambda: 3600.0 if pace.tempo is Tempo.IDLE else 0.25, note_poll))
+    await requested.wait()
+    requested.clear()
     await asyncio.sleep(0)
     pace.set_operator_idle(False)
     async with asyncio.timeout(30):
-        await asked.wait()
+        await requested.wait()
     beat.cancel()
 
 

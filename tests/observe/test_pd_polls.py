@@ -17,14 +17,14 @@ from tests.tikv.test_pd_client import build_http_answer, serve_handler
 @pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
 async def test_a_long_list_is_seldom_asked_for(listed: int, expected: int) -> None:
     """PD builds the whole list for its count, so that a million regions every few seconds would be a load."""
-    asked: Counter[str] = Counter()
+    requested: Counter[str] = Counter()
     enough = asyncio.Event()
 
     async def answer_request(method: str, path: str) -> bytes:
-        if path.endswith("/stats/region") and asked[path] == LONG_LIST_FACTOR:
+        if path.endswith("/stats/region") and requested[path] == LONG_LIST_FACTOR:
             enough.set()
             await asyncio.sleep(60)
-        asked[path] += 1
+        requested[path] += 1
         return build_http_answer(200, b'{"count":%d,"regions":[]}' % listed if "/check/" in path else b"{}")
 
     async with serve_handler(answer_request) as url:
@@ -36,4 +36,4 @@ async def test_a_long_list_is_seldom_asked_for(listed: int, expected: int) -> No
         polls.cancel()
         await asyncio.wait((polls,))
         await client.close()
-    assert asked["/pd/api/v1/regions/check/pending-peer"] == expected
+    assert requested["/pd/api/v1/regions/check/pending-peer"] == expected

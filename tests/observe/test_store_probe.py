@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.model.observation import Observation
 from console.observe.clock import Clock
-from console.observe.pace import LEARNING_ANSWERS, PERIODS, Pace, RepeatedQuestion
+from console.observe.pace import LEARNING_ANSWERS, PERIODS, Pace, Poll
 from console.observe.supervised_source import HealthReporter
 from console.observe.tikv import ServerProbe
 
@@ -16,11 +16,11 @@ async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
     reported: list[Observation] = []
     clock, pace = Clock(), Pace(lambda: 3)
     async with run_server(answer_ok) as url:
-        health = HealthReporter("probes", reported.append, clock, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
+        health = HealthReporter("probes", reported.append, clock, PERIODS[Poll.PUBLISHED_PORT].full)
         probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
         probe._reach.answers = True
         for _ in range(3 * LEARNING_ANSWERS):
             pace.note_answer("tikv0", {"status": 200, "rtt_ms": 1.0})
-        await probe.ask_status()
+        await probe.request_status()
     said = next(o for o in reported if o.kind == "source/probes")
-    assert said.data == {"ok": True, "period_s": PERIODS[RepeatedQuestion.PUBLISHED_PORT].calm}
+    assert said.data == {"ok": True, "period_s": PERIODS[Poll.PUBLISHED_PORT].calm}

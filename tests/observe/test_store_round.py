@@ -19,13 +19,13 @@ class NotedProbe:
     """A probe that only notes its requests."""
 
     name: str
-    asked: asyncio.Queue[str]
+    requested: asyncio.Queue[str]
 
-    async def ask_status(self) -> None:
-        self.asked.put_nowait(self.name)
+    async def request_status(self) -> None:
+        self.requested.put_nowait(self.name)
 
     async def follow_metrics(self) -> None:
-        self.asked.put_nowait(f"{self.name} metrics")
+        self.requested.put_nowait(f"{self.name} metrics")
 
 
 async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() -> None:
@@ -35,12 +35,15 @@ async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() 
     stores = StoreRound(
         urls, lambda n: cast(ServerProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
     )
-    asked: list[str] = []
+    requested: list[str] = []
     async with run_meanwhile("round", stores.run()):
-        while not urls.keys() <= set(asked):
-            asked.append(await queue.get())
-    assert {name: asked.count(name) for name in asked if asked.count(name) > 1} == {"tikv7": beats, "tikv8": beats}
-    assert set(asked) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
+        while not urls.keys() <= set(requested):
+            requested.append(await queue.get())
+    assert {name: requested.count(name) for name in requested if requested.count(name) > 1} == {
+        "tikv7": beats,
+        "tikv8": beats,
+    }
+    assert set(requested) - urls.keys() == {"tikv7 metrics", "tikv8 metrics"}
 
 
 def test_a_long_list_is_read_by_one_member_that_answers() -> None:

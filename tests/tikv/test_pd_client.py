@@ -70,7 +70,7 @@ def answer_always(answer: bytes | None) -> Handler:
 async def test_every_outcome_is_a_value(raw: bytes, status: int, body: object, error: str) -> None:
     async with serve_handler(answer_always(raw)) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
-        answer = await client.ask_member("pd0", url, "GET", "/x")
+        answer = await client.request_member("pd0", url, "GET", "/x")
         await client.close()
     assert (answer.status, answer.body, answer.error) == (status, body, error)
 
@@ -78,11 +78,11 @@ async def test_every_outcome_is_a_value(raw: bytes, status: int, body: object, e
 async def test_silence_and_refusal_are_told_apart() -> None:
     async with serve_handler(answer_always(None)) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=0.2)
-        assert (await client.ask_member("pd0", url, "GET", "/x")).error == "ReadTimeout"
+        assert (await client.request_member("pd0", url, "GET", "/x")).error == "ReadTimeout"
         await client.close()
     client = PdClient(use_fixed_members({}))
-    assert (await client.ask_member("pd0", "http://127.0.0.1:9", "GET", "/x")).error == "ConnectError"
-    assert (await client.ask_member("pd0", "http://a\x01b", "GET", "/x")).error == "InvalidURL"
+    assert (await client.request_member("pd0", "http://127.0.0.1:9", "GET", "/x")).error == "ConnectError"
+    assert (await client.request_member("pd0", "http://a\x01b", "GET", "/x")).error == "InvalidURL"
     await client.close()
 
 
@@ -92,7 +92,7 @@ async def test_of_a_list_of_any_length_the_count_is_had(regions: int, space: str
     said = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
     async with serve_handler(answer_always(build_http_answer(200, said))) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
-        answer = await client.ask_member("pd0", url, "GET", "/x", count_only=True)
+        answer = await client.request_member("pd0", url, "GET", "/x", count_only=True)
         await client.close()
     assert answer.ok
     assert answer.body["count"] == regions
@@ -104,7 +104,7 @@ async def test_an_answer_without_end_is_cut_off() -> None:
 
     async with serve_handler(answer_endlessly) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
-        answer = await client.ask_member("pd0", url, "GET", "/x")
+        answer = await client.request_member("pd0", url, "GET", "/x")
         await client.close()
     assert answer.error == "BadAnswer"
     assert "more than 8 MB" in answer.message
@@ -125,8 +125,8 @@ async def test_the_first_that_decides_and_from_then_on_first() -> None:
         serve_handler(build_handler("pd1", build_http_answer(200, b"[]"))) as two,
     ):
         client = PdClient(use_fixed_members({"pd0": one, "pd1": two}))
-        assert (await client.ask_any("GET", "/stores")).member == "pd1"
-        assert (await client.ask_any("GET", "/stores")).ok
+        assert (await client.request_any("GET", "/stores")).member == "pd1"
+        assert (await client.request_any("GET", "/stores")).ok
         await client.close()
     assert asked == ["pd0", "pd1", "pd1"]
 
@@ -134,13 +134,13 @@ async def test_the_first_that_decides_and_from_then_on_first() -> None:
 async def test_a_mistake_of_the_question_is_not_asked_of_everybody() -> None:
     async with serve_handler(answer_always(build_http_answer(404, b"no such store"))) as url:
         client = PdClient(use_fixed_members({"pd0": url, "pd1": "http://127.0.0.1:9"}))
-        answer = await client.ask_any("GET", "/store/9")
+        answer = await client.request_any("GET", "/store/9")
         await client.close()
     assert (answer.member, answer.status) == ("pd0", 404)
 
 
 async def test_nobody_to_ask() -> None:
-    answer = await PdClient(use_fixed_members({})).ask_any("GET", "/stores")
+    answer = await PdClient(use_fixed_members({})).request_any("GET", "/stores")
     assert not answer.ok
     assert "no running PD member" in answer.failure
 
@@ -150,7 +150,7 @@ async def test_no_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPat
         monkeypatch.setenv(name, "http://127.0.0.1:9")
     async with serve_handler(answer_always(build_http_answer(200, b"[]"))) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
-        assert (await client.ask_any("GET", "/stores")).ok
+        assert (await client.request_any("GET", "/stores")).ok
         await client.close()
 
 

@@ -120,7 +120,7 @@ class SettlingChecker(Checker):
             raise PlatformError("PD does not list its stores")
         if any(row["engine"] for row in stores):
             counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
-        answer = await self._lab.pd.ask_any("GET", "/min-resolved-ts")
+        answer = await self._lab.pd.request_any("GET", "/min-resolved-ts")
         resolved = read_mapping(answer.body).get("min_resolved_ts")
         return ClusterSnapshot(counts, leaders, resolved if isinstance(resolved, int) else 0)
 
@@ -135,7 +135,7 @@ class SettlingChecker(Checker):
         )
 
     async def _count_regions(self, check: str) -> int:
-        answer = await self._lab.pd.ask_any("GET", f"/regions/check/{check}", count_only=True)
+        answer = await self._lab.pd.request_any("GET", f"/regions/check/{check}", count_only=True)
         try:
             return reduce_count(answer.body)
         except AnswerError as error:

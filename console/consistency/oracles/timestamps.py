@@ -14,7 +14,7 @@ from console.model.component import Role
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import join_words, pluralize
-from console.tikv.cluster_identity import ask_cluster_id
+from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.timestamp_client import convert_to_wall
 
 from .checker import Checker, OracleClients
@@ -47,7 +47,7 @@ class TimestampChecker(Checker):
         self._last_failure = "no member is known"
 
     async def prepare(self) -> None:
-        self._cluster_id = int(self._config.cluster_id or await ask_cluster_id(self._lab.pd))
+        self._cluster_id = int(self._config.cluster_id or await request_cluster_id(self._lab.pd))
         self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
 
     async def watch(self) -> None:

@@ -172,7 +172,7 @@ async def open_virtual_session(
             )
         )
         SimObserver(world, session.feed)
-        session.sources.regions = RegionSource(lambda path, _: lab.pd.ask_any("GET", path), clock, session.feed)
+        session.sources.regions = RegionSource(lambda path, _: lab.pd.request_any("GET", path), clock, session.feed)
         session.operations.list_faults()
         try:
             async with run_meanwhile("world", _repeat(WORLD_STEP_S, lab.advance_world)):

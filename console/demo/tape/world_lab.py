@@ -133,9 +133,9 @@ class _WorldClient(PdClient):
         content = b"" if body is None else json.dumps(body).encode()
         request = WireRequest(method, place.path, parse_qs(place.query), {}, content)
         if store := world.find_store(world.find_container(place.netloc)):
-            self._client.ask_store(store, request, deadline_s, outcomes.put_nowait)
+            self._client.request_store(store, request, deadline_s, outcomes.put_nowait)
         else:
-            self._client.ask_member(world.pd.members[place.netloc], request, deadline_s, outcomes.put_nowait)
+            self._client.request_member(world.pd.members[place.netloc], request, deadline_s, outcomes.put_nowait)
         outcome = await outcomes.get()
         if "error" in outcome:
             raise HttpError(outcome["error"], outcome["msg"])

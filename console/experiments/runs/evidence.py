@@ -27,7 +27,7 @@ async def read_versions(lab: Lab) -> dict[str, str]:
         names = {name: component for component, name in (await lab.pd_queries.map_member_names()).items()}
     except PlatformError:
         return {}
-    members = read_list(read_mapping((await lab.pd.ask_any("GET", "/members")).body).get("members"))
+    members = read_list(read_mapping((await lab.pd.request_any("GET", "/members")).body).get("members"))
     found = {names.get(str(m.get("name"))): m.get("binary_version") for m in map(read_mapping, members)}
     found |= {row["component"]: row["version"] for row in stores if row["state"] != "Tombstone"}
     versions = {
@@ -68,7 +68,7 @@ async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
     url = lab.build_url(instance, instance.role.health_port) if instance.running else None
     if path is None or url is None:
         raise PlatformError(f"it is {instance.state_text}, and cannot be asked for them")
-    answer = await lab.pd.ask_member(instance.service, url, "GET", path)
+    answer = await lab.pd.request_member(instance.service, url, "GET", path)
     if not answer.ok:
         raise PlatformError(answer.failure)
     return answer.body

@@ -52,7 +52,7 @@ from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import Database, audit, runs, runs_begun
 from console.tikv.canary import Canary
-from console.tikv.cluster_identity import ask_cluster_id
+from console.tikv.cluster_identity import request_cluster_id
 
 from .evidence import collect_evidence, read_versions
 from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
@@ -160,7 +160,7 @@ class SessionContext:
     async def write_canary(self) -> tuple[bool | None, str]:
         lab = self._actor.lab
         try:
-            self._canary_cluster = await ask_cluster_id(lab.pd)
+            self._canary_cluster = await request_cluster_id(lab.pd)
         except PlatformError as error:
             failure = f"the canary could not be written: {error}"
         else:

@@ -39,7 +39,7 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     A request that changes something raises ClusterReplacedError in another cluster than the expected one.
     """
     if method == "GET":
-        answer = await lab.pd.ask_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+        answer = await lab.pd.request_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     else:
         answer = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if answer.ok:

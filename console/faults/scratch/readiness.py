@@ -27,14 +27,14 @@ async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
         return "PD has no leader, or no store has reached it"
     if len(stores) < spec.stores:
         return f"{len(stores)} of {spec.stores} stores are up"
-    rows = read_list(read_mapping((await pd.ask_any("GET", "/regions")).body).get("regions"))
+    rows = read_list(read_mapping((await pd.request_any("GET", "/regions")).body).get("regions"))
     regions = [region for row in rows if (region := parse_region(row)) is not None]
     replicas = await _read_replicas(pd, spec)
     if not regions or not all(_is_whole(row, replicas) for row in rows):
         return f"not every region has its {replicas} replicas"
     starts = {region.start for region in regions}
     if missing := [key.hex() for key in list_split_keys(spec) if key not in starts]:
-        await pd.ask_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
+        await pd.request_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
         return "the regions are being split"
     if idle := [store for store in stores if all(region.leader != store for region in regions)]:
         await _move_leaders(pd, regions, idle)
@@ -59,7 +59,7 @@ def _encode_key(key: bytes) -> bytes:
 
 
 async def _list_stores(pd: PdClient) -> list[int] | None:
-    answer = await pd.ask_any("GET", "/stores")
+    answer = await pd.request_any("GET", "/stores")
     if not answer.ok:
         return None
     stores = [
@@ -69,7 +69,7 @@ async def _list_stores(pd: PdClient) -> list[int] | None:
 
 
 async def _read_replicas(pd: PdClient, spec: ScratchSpec) -> int:
-    wanted = parse_whole(read_mapping((await pd.ask_any("GET", "/config/replicate")).body).get("max-replicas"))
+    wanted = parse_whole(read_mapping((await pd.request_any("GET", "/config/replicate")).body).get("max-replicas"))
     return min(wanted or spec.replicas, spec.stores)
 
 
@@ -91,7 +91,7 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle: Sequ
         if store not in region.peers:
             follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
             step = {"name": "transfer-peer", "from_store_id": follower}
-        await pd.ask_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+        await pd.request_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
 
 
 async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[str, str]) -> list[str]:
@@ -103,7 +103,7 @@ async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[s
     server_by_key: dict[str, str] = {}
     for server, url in config_urls.items():
         chosen = spec.list_chosen(server)
-        answer = await pd.ask_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen else None
+        answer = await pd.request_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen else None
         if answer is not None and answer.ok:
             for key in chosen:
                 if key not in _RENAMED_KEYS and not _has_key(answer.body, key):
@@ -122,8 +122,8 @@ def _has_key(config: object, key: str) -> bool:
 
 async def read_versions(pd: PdClient) -> dict[str, str]:
     """Return the version and the commit of PD and of TiKV, as PD tells them."""
-    members = read_list(read_mapping((await pd.ask_any("GET", "/members")).body).get("members"))
-    rows = read_list(read_mapping((await pd.ask_any("GET", "/stores")).body).get("stores"))
+    members = read_list(read_mapping((await pd.request_any("GET", "/members")).body).get("members"))
+    rows = read_list(read_mapping((await pd.request_any("GET", "/stores")).body).get("stores"))
     stores = [read_mapping(row).get("store") for row in rows]
     return {"pd": _describe_builds(members, "binary_version"), "tikv": _describe_builds(stores, "version")}
 

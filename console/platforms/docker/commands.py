@@ -95,10 +95,10 @@ def _describe_scratch(
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
 
-    await _ask_engine(lambda engine: engine.read_version())
+    await _request_engine(lambda engine: engine.read_version())
     has_sql = SQL_PROFILE in profiles
     project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
-    rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
+    rows = await _request_engine(lambda engine: list_project_containers(engine, project))
     services = {read_mapping(row.get("Labels")).get("com.docker.compose.service") for row in rows}
     if (RAW_SERVICE if has_sql else SQL_SERVICE) in services:
         there = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
@@ -121,7 +121,7 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     return await _wait_until_ready(project, timeout_s)
 
 
-async def _ask_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
+async def _request_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
     """Return the engine's answer. Raises CommandError with one line; Compose reports a missing engine in twenty."""
 
     try:
@@ -187,7 +187,7 @@ def down(project: str | None, volumes: bool) -> int:
 
 async def _remove_lab(project: str, volumes: bool) -> int:
 
-    await _ask_engine(lambda engine: engine.read_version())
+    await _request_engine(lambda engine: engine.read_version())
     await _revert_all(project)
     every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
     down = ["down", "-v"] if volumes else ["down"]
@@ -210,7 +210,7 @@ async def _remove_lab(project: str, volumes: bool) -> int:
 async def _list_remaining_containers(project: str) -> list[str]:
     """List the project's containers that the shipped Compose file does not define. Raises CommandError."""
 
-    rows = await _ask_engine(lambda engine: list_project_containers(engine, project))
+    rows = await _request_engine(lambda engine: list_project_containers(engine, project))
     return sorted(clean_line(str((r.get("Names") or ["?"])[0]).lstrip("/"), 100) for r in rows)
 
 

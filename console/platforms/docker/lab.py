@@ -93,7 +93,7 @@ class DockerLab(Lab):
         return self.compose.engines[self.host]
 
     async def read_clock_lead(self, host: str) -> float:
-        return await self.ask_once(f"clock of {host}", lambda: self._measure_clock_lead(host), CLOCK_CACHE_S)
+        return await self.request_once(f"clock of {host}", lambda: self._measure_clock_lead(host), CLOCK_CACHE_S)
 
     async def _measure_clock_lead(self, host: str) -> float:
         asked = time.time()
@@ -116,7 +116,7 @@ class DockerLab(Lab):
         return None
 
     async def count_cores(self) -> int | None:
-        return parse_whole((await self.ask_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
+        return parse_whole((await self.request_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self.compose.list_containers()

@@ -88,22 +88,22 @@ class DockerPlatform(Platform[DockerLab]):
         return DockerLab.create_from_settings(lab_id, map(Engine, find_endpoints(address)), project, settings)
 
     async def sweep(self, lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        return await _ask_hosts(lab, lambda here: orphans.sweep(here, live, containers))
+        return await _request_hosts(lab, lambda here: orphans.sweep(here, live, containers))
 
     async def sweep_helpers(self, lab: DockerLab, live: Collection[str]) -> Sweep:
-        return await _ask_hosts(lab, lambda here: orphans.sweep_helpers(here, live))
+        return await _request_hosts(lab, lambda here: orphans.sweep_helpers(here, live))
 
     async def find_orphans(self, lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
         async def look(here: DockerLab) -> Sweep:
             return [(o, "") for o in await orphans.list_orphans(here, live, containers)]
 
-        return await _ask_hosts(lab, look)
+        return await _request_hosts(lab, look)
 
     async def find_drift(self, lab: DockerLab) -> list[str]:
         return await drift.find_drift(lab)
 
 
-async def _ask_hosts(lab: DockerLab, ask: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
+async def _request_hosts(lab: DockerLab, ask: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
     """Return the answers of all hosts.
 
     One that does not answer is reported among them; raises EngineError if none does.

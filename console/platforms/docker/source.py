@@ -13,7 +13,7 @@ from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import build_row
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion
+from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
 
 from .engine import Engine, EngineError, parse_container
@@ -99,9 +99,9 @@ class _EngineWatch:
         self._emit = emit
         self._host = engine.where.host
         name = name_engine_source(self._host)
-        self._health = HealthReporter(name, emit, clock, PERIODS[RepeatedQuestion.INSTANCES].full)
-        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[RepeatedQuestion.INSTANCES].full)
-        self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[RepeatedQuestion.STATISTICS].full)
+        self._health = HealthReporter(name, emit, clock, PERIODS[Poll.INSTANCES].full)
+        self._events = HealthReporter(f"{name} events", emit, clock, PERIODS[Poll.INSTANCES].full)
+        self._counters = HealthReporter(f"{name} stats", emit, clock, PERIODS[Poll.STATISTICS].full)
         self._pace = Pace(lambda: len(directory.instances))
         self._probes = probes
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
@@ -127,7 +127,7 @@ class _EngineWatch:
             )
 
     def _get_stats_period(self) -> float:
-        return self._probes.get_period(RepeatedQuestion.STATISTICS, share=self._pace.get_share())
+        return self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
 
     async def _list_repeatedly(self) -> None:
         changed = True
@@ -142,10 +142,8 @@ class _EngineWatch:
             self._answered.set()
             try:
                 # Without the engine's events, only the list tells of a change.
-                full_s = PERIODS[RepeatedQuestion.INSTANCES].full
-                self._health.period_s = (
-                    self._probes.get_period(RepeatedQuestion.INSTANCES) if self._hears_events else full_s
-                )
+                full_s = PERIODS[Poll.INSTANCES].full
+                self._health.period_s = self._probes.get_period(Poll.INSTANCES) if self._hears_events else full_s
                 async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
                     await self._look.wait()
                 await self._clock.sleep(0.1)  # a kill causes several events, which need only one look

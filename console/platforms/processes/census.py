@@ -119,13 +119,13 @@ class Census:
             if server.instance.role is not Role.PD:
                 continue
             is_back = bool(members) and server.instance.id in known_ids
-            if is_back or await self._ask_cluster_id(server) == self._cluster_id:
+            if is_back or await self._request_cluster_id(server) == self._cluster_id:
                 members.append(server)
         return members
 
-    async def _ask_cluster_id(self, member: LocalServer) -> str:
+    async def _request_cluster_id(self, member: LocalServer) -> str:
         located = await asyncio.to_thread(locate_instance, member)
-        return (await membership.ask_cluster_id(self._pd, located)).cluster_id
+        return (await membership.request_cluster_id(self._pd, located)).cluster_id
 
     async def _describe_pd(
         self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
@@ -135,7 +135,7 @@ class Census:
         if candidates:
             await pd.locate_members()
         if any(server.instance.id not in servers for server in candidates):
-            await pd.ask_for_members()
+            await pd.request_members()
         return pd
 
     async def drop_departed(self, spared: Collection[str], *, doubts_all: bool = False) -> None:
@@ -189,7 +189,7 @@ class _OwnPd:
         """Find out where the members can be asked."""
         self._located = [await asyncio.to_thread(locate_instance, member) for member in self._members]
 
-    async def ask_for_members(self) -> None:
+    async def request_members(self) -> None:
         """Learn the names and addresses of all members, also of those on other hosts."""
         name_by_address = await membership.map_member_addresses(self._client, self._located)
         self._addresses |= name_by_address.keys()

@@ -49,7 +49,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
         message = f"{lab.project} is a scratch lab, which always allows faults; `chaos-console down` removes it"
         raise CommandError(message, ExitCode.USAGE)
     if not yes and not revoke:
-        _ask_operator(lab, servers)
+        _request_operator(lab, servers)
     who = describe_operator()
     row = {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
     run_async(query_database(lambda db: audit.append(db, who, "revoke" if revoke else "allow", row)))
@@ -65,7 +65,7 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
     return ExitCode.OK
 
 
-def _ask_operator(lab: ProcessLab, servers: list[str]) -> None:
+def _request_operator(lab: ProcessLab, servers: list[str]) -> None:
     """Raise CommandError unless the operator confirms that these servers are a test cluster."""
     if not sys.stdin.isatty():
         raise CommandError("nobody can be asked here; add --yes", ExitCode.USAGE)

@@ -38,7 +38,7 @@ class Inventory:
         self._ended: set[str] = set()  # the ids of the servers whose unit has no process
         self._unstarted: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
         self._departed: set[str] = set()  # PD has taken them out, and the file still lists them
-        self._departures_asked_at = -math.inf
+        self._departures_read_at = -math.inf
         self._add_shells()
 
     def get_server(self, server_id: str) -> DeployedServer:
@@ -120,12 +120,12 @@ class Inventory:
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
         doubted = (scaled_in | self._ended | self._departed) & rows.keys()
-        if self._departures_asked_at == -math.inf:  # the unit of a tombstone may still run
+        if self._departures_read_at == -math.inf:  # the unit of a tombstone may still run
             doubted |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
-        is_due = time.monotonic() - self._departures_asked_at >= membership.DEPARTURE_PERIOD_S
+        is_due = time.monotonic() - self._departures_read_at >= membership.DEPARTURE_PERIOD_S
         if not doubted or not is_due or not self._reached:
             return
-        self._departures_asked_at = time.monotonic()
+        self._departures_read_at = time.monotonic()
         members = [server for server in self.list_present() if server.role is Role.PD and server.id not in doubted]
         # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
         listed_by_pd = await membership.read_membership(

@@ -27,7 +27,7 @@ from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import ListPublisher, SourceOutlet
-from console.observe.pace import RepeatedQuestion
+from console.observe.pace import Poll
 from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.tls import TlsAccess
 
@@ -184,7 +184,7 @@ class LocalLab(lab.ProcessLab):
         return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
     async def observe(self, outlet: SourceOutlet) -> None:
-        publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(RepeatedQuestion.INSTANCES))
+        publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(Poll.INSTANCES))
         await self._census.drop_departed(self._planned, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(outlet)):
@@ -214,7 +214,7 @@ class LocalLab(lab.ProcessLab):
             is_due = outlet.clock.now() >= due
             has_changed = listed != publisher.last
             if is_due or has_changed:
-                publisher.health.period_s = outlet.pace.get_period(RepeatedQuestion.STATISTICS)
+                publisher.health.period_s = outlet.pace.get_period(Poll.STATISTICS)
                 self._forget_changed(publisher, listed)
                 publisher.publish(listed)
                 publisher.publish_notes(self.list_notes())

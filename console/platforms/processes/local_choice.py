@@ -17,7 +17,7 @@ from console.tikv.tls import TlsAccess
 from .discovery import LocalServer, find_servers
 from .lab import get_cluster_folder
 from .local import LocalLab
-from .membership import ClusterIdAnswer, ask_cluster_id, wait_for_cluster_ids
+from .membership import ClusterIdAnswer, request_cluster_id, wait_for_cluster_ids
 from .ports import locate_instance
 from .roster import read_roster
 from .scratch_lab import ScratchLab, find_scratch_name
@@ -70,7 +70,7 @@ async def _place_servers(
     placed = [stored[server.process] for server in found if server.process in stored]
     new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
     located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
-    answers = await asyncio.gather(*(ask_cluster_id(client, located[server.process]) for server in new))
+    answers = await asyncio.gather(*(request_cluster_id(client, located[server.process]) for server in new))
     placed += _pair_answers(new, answers)
     silent = [server for server, answer in zip(new, answers, strict=True) if not answer.cluster_id]
     if not silent or _choose_clusters(_map_tags(placed), tag):

@@ -44,10 +44,10 @@ class Membership(NamedTuple):
 async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdAnswer:
     url = f"{pd.tls.scheme}://{member.status}"
     pd.tls.add_names(url, member.addresses)
-    return await pd.ask_member(member.name, url, "GET" if post is None else "POST", path, post)
+    return await pd.request_member(member.name, url, "GET" if post is None else "POST", path, post)
 
 
-async def ask_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdAnswer:
+async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdAnswer:
     """Ask one member for the id of its cluster."""
     answer = await _ask(pd, member, f"{PD_API}/members")
     cluster_id = read_cluster_id(answer.body)
@@ -76,7 +76,7 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> l
     """Return the answer of each member. While none tells an id for a cause that may pass, all are asked again."""
     deadline = time.monotonic() + ID_PATIENCE_S
     while True:
-        answers = await asyncio.gather(*(ask_cluster_id(pd, member) for member in members))
+        answers = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
         is_settled = any(a.cluster_id for a in answers) or not any(a.may_pass for a in answers)
         if is_settled or time.monotonic() > deadline:
             return answers

@@ -127,7 +127,7 @@ class TiupLab(lab.ProcessLab):
         running = [c for c in listed if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
         if processes and not processes & self._confirmed:
-            asking = [membership.ask_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
+            asking = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
             self._take_cluster_id(await asyncio.gather(*asking))
         if self.cluster_id:
             self._confirmed |= processes

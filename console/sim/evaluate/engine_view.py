@@ -12,7 +12,7 @@ from console.model.observation import DOCKER
 from console.observe.crash_log import build_crash_log
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import build_row
-from console.observe.pace import PERIODS, Pace, RepeatedQuestion
+from console.observe.pace import PERIODS, Pace, Poll
 from console.observe.ycsb import LogThinner
 from console.platforms.docker.engine import EngineEndpoint, parse_container
 from console.platforms.docker.source import reduce_stats
@@ -92,9 +92,7 @@ class EngineView:
         self.world.engine.bus.listeners.append(self._handle_event)
         self.world.load.container.log.listeners.append(self._delay_line)
         self._list_repeatedly()
-        self.world.kernel.call_later(
-            self._noise.uniform(0, PERIODS[RepeatedQuestion.STATISTICS].full), self._emit_stats
-        )
+        self.world.kernel.call_later(self._noise.uniform(0, PERIODS[Poll.STATISTICS].full), self._emit_stats)
         for line in list(self.world.load.container.log)[-30:]:
             self._emit_line(line)
 
@@ -133,7 +131,7 @@ class EngineView:
     def _list_repeatedly(self) -> None:
         if self._full or not self._rows[1]:
             self._emit_containers()
-            self.world.kernel.call_later(self._probes.get_period(RepeatedQuestion.INSTANCES), self._list_repeatedly)
+            self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
 
     def _read_facts(self) -> list[InstanceFacts]:
         """Return the facts of all containers, which are read again only after a change of the world."""
@@ -152,7 +150,7 @@ class EngineView:
 
     def _emit_stats(self) -> None:
         self.world.kernel.call_later(
-            self._probes.get_period(RepeatedQuestion.STATISTICS, share=self._pace.get_share()), self._emit_stats
+            self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share()), self._emit_stats
         )
         self.world.update_counters()
         for container in _list_project_containers(self.world):

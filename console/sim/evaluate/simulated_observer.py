@@ -16,7 +16,7 @@ from typing import Any, Literal
 
 from console.model.observation import CONSOLE, Observation
 from console.observe import direct_probe, pd, tikv, tikv_metrics
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, RepeatedQuestion, Tempo
+from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll, Tempo
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
@@ -33,7 +33,7 @@ from console.tikv.pd_client import DEADLINE_S, decode_answer
 from .engine_view import EngineView, ObserverStalls
 from .simulated_reader import SimReader
 
-MIN_PAUSE_S = 0.01  # between an answer and the next question
+MIN_PAUSE_S = 0.01  # between an answer and the next poll
 
 
 class RepeatedActions:
@@ -96,12 +96,12 @@ _SOURCE_NAMES = ("docker", "docker events", "ycsb", "probes")
 
 
 @dataclass(frozen=True, slots=True)
-class _ObserverQuestion:
-    """A question: the kind of its observation, the request, and the function that reduces the answer."""
+class _ObserverPoll:
+    """A poll: the kind of its observation, the request, and the function that reduces the answer."""
 
     kind: str
     request: WireRequest
-    reducer: pd.PdQuestion | None
+    reducer: pd.PdPoll | None
     deadline_s: float
 
 
@@ -110,14 +110,14 @@ def _build_request(path: str, headers: Mapping[str, str] | None = None, post: bo
     return WireRequest("POST" if post else "GET", path, {}, lower, b"{}" if post else b"")
 
 
-def _build_questions(asks: tuple[pd.PdQuestion, ...]) -> tuple[_ObserverQuestion, ...]:
+def _build_polls(asks: tuple[pd.PdPoll, ...]) -> tuple[_ObserverPoll, ...]:
     return tuple(
-        _ObserverQuestion(a.kind, _build_request(a.path, a.headers, a.post is not None), a, DEADLINE_S) for a in asks
+        _ObserverPoll(a.kind, _build_request(a.path, a.headers, a.post is not None), a, DEADLINE_S) for a in asks
     )
 
 
-_PING_QUESTIONS = (_ObserverQuestion("ping", _build_request(PD_PING), None, pd.PING_DEADLINE_S),)
-_DIRECT_QUESTIONS = (_ObserverQuestion("direct", _build_request(PD_PING), None, direct_probe.DEADLINE_S),)
+_PING_POLLS = (_ObserverPoll("ping", _build_request(PD_PING), None, pd.PING_DEADLINE_S),)
+_DIRECT_POLLS = (_ObserverPoll("direct", _build_request(PD_PING), None, direct_probe.DEADLINE_S),)
 _STATUS_REQUEST = _build_request("/status")
 _METRICS_REQUEST = _build_request("/metrics")
 
@@ -177,51 +177,49 @@ class SimObserver:
             self._watch_store(node)
         EngineView(self.world, self.emit, self.stalls, self._pace, full=session).start()
         if session:
-            self._call_later(PERIODS[RepeatedQuestion.TICK].full, self._emit_tick)
+            self._call_later(PERIODS[Poll.TICK].full, self._emit_tick)
             self._repeat(HEALTH_REPEAT_S, self._emit_source_health)
             SimReader(self.world, self.emit).start()
 
     def _watch_member(self, member: PdMember) -> None:
         if self.style == "recorder":
-            views = _build_questions((*pd.STORE_QUESTIONS, *pd.VIEW_QUESTIONS))
-            self._ask_repeatedly(member, lambda: RECORDER_PERIOD_S, views)
+            views = _build_polls((*pd.STORE_POLLS, *pd.VIEW_POLLS))
+            self._request_repeatedly(member, lambda: RECORDER_PERIOD_S, views)
             if member.name == min(self.world.pd.members):
-                checks = _build_questions(tuple(a for a in pd.SLOW_QUESTIONS if a.kind.startswith("check")))
-                self._ask_repeatedly(member, lambda: RECORDER_SLOW_PERIOD_S, checks)
+                checks = _build_polls(tuple(a for a in pd.SLOW_POLLS if a.kind.startswith("check")))
+                self._request_repeatedly(member, lambda: RECORDER_SLOW_PERIOD_S, checks)
             return
-        self._ask_repeatedly(member, lambda: self._pace.get_period(RepeatedQuestion.PUBLISHED_PORT), _PING_QUESTIONS)
-        self._ask_repeatedly(member, lambda: self._get_own_address_period(member.name), _DIRECT_QUESTIONS, direct=True)
-        _IdleConnectionWatch(self, member.container, CLIENT_PORT, lambda answered: self._ask_ping(member, answered))
-        self._ask_repeatedly(
-            member, lambda: self._pace.get_period(RepeatedQuestion.PD_MEMBER), _build_questions(pd.LOCAL_QUESTIONS)
-        )
-        for question, asks in (
-            (RepeatedQuestion.PD_STORES, pd.STORE_QUESTIONS),
-            (RepeatedQuestion.PD_STORES, pd.VIEW_QUESTIONS),
-            (RepeatedQuestion.PD_DETAILS, pd.SLOW_QUESTIONS),
+        self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PUBLISHED_PORT), _PING_POLLS)
+        self._request_repeatedly(member, lambda: self._get_own_address_period(member.name), _DIRECT_POLLS, direct=True)
+        _IdleConnectionWatch(self, member.container, CLIENT_PORT, lambda answered: self._request_ping(member, answered))
+        self._request_repeatedly(member, lambda: self._pace.get_period(Poll.PD_MEMBER), _build_polls(pd.LOCAL_POLLS))
+        for poll, asks in (
+            (Poll.PD_STORES, pd.STORE_POLLS),
+            (Poll.PD_STORES, pd.VIEW_POLLS),
+            (Poll.PD_DETAILS, pd.SLOW_POLLS),
         ):
-            period_s = partial(self._pace.get_period, question, unit_s=POLL_PERIOD_S)
-            self._ask_repeatedly(member, period_s, _build_questions(asks), leader_only=asks is pd.SLOW_QUESTIONS)
+            period_s = partial(self._pace.get_period, poll, unit_s=POLL_PERIOD_S)
+            self._request_repeatedly(member, period_s, _build_polls(asks), leader_only=asks is pd.SLOW_POLLS)
 
     def _watch_store(self, node: StoreNode) -> None:
         if self.style == "recorder":
             self._probe_repeatedly(node, "status", RECORDER_DEADLINE_S, RECORDER_PERIOD_S)
             return
-        self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[RepeatedQuestion.PUBLISHED_PORT].full)
-        self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[RepeatedQuestion.OWN_ADDRESS].full)
-        first = self._noise.uniform(0, PERIODS[RepeatedQuestion.STORE_METRICS].full * self._pace.get_share())
+        self._probe_repeatedly(node, "status", tikv.DEADLINE_S, PERIODS[Poll.PUBLISHED_PORT].full)
+        self._probe_repeatedly(node, "direct", tikv.DEADLINE_S, PERIODS[Poll.OWN_ADDRESS].full)
+        first = self._noise.uniform(0, PERIODS[Poll.STORE_METRICS].full * self._pace.get_share())
         self._call_later(first, lambda: self._read_metrics(node))
-        _IdleConnectionWatch(self, node.container, STATUS_PORT, lambda answered: self._ask_status(node, answered))
+        _IdleConnectionWatch(self, node.container, STATUS_PORT, lambda answered: self._request_status(node, answered))
 
-    def _ask_repeatedly(
+    def _request_repeatedly(
         self,
         member: PdMember,
         period_s: Callable[[], float],
-        questions: tuple[_ObserverQuestion, ...],
+        polls: tuple[_ObserverPoll, ...],
         leader_only: bool = False,
         direct: bool = False,
     ) -> None:
-        """Ask the questions one after the other, again and again, at the published port or at the member's own
+        """Send the polls one after the other, again and again, at the published port or at the member's own
         address."""
         client = self._direct_client if direct else self._client
 
@@ -232,25 +230,25 @@ class SimObserver:
             if leader_only and self._pd_leader not in (None, member.name):
                 schedule_next(self.world.now)
                 return
-            ask_question(0, self.world.now)
+            send_request(0, self.world.now)
 
-        def ask_question(index: int, began: float) -> None:
-            question = questions[index]
+        def send_request(index: int, began: float) -> None:
+            poll = polls[index]
 
             def handle_outcome(outcome: Outcome) -> None:
-                if question.kind in ("ping", "direct"):
+                if poll.kind in ("ping", "direct"):
                     self._repeated.note_answer(member.name, outcome)
-                self.emit(member.name, question.kind, _reduce_answer(question, outcome))
-                if index + 1 < len(questions):
-                    ask_question(index + 1, began)
+                self.emit(member.name, poll.kind, _reduce_answer(poll, outcome))
+                if index + 1 < len(polls):
+                    send_request(index + 1, began)
                 else:
                     schedule_next(began)
 
-            client.ask_member(
+            client.request_member(
                 member,
-                question.request,
-                question.deadline_s,
-                lambda o: self._delay_by_stall(question.deadline_s, o, handle_outcome),
+                poll.request,
+                poll.deadline_s,
+                lambda o: self._delay_by_stall(poll.deadline_s, o, handle_outcome),
             )
 
         self._call_later(self._noise.uniform(0, period_s()), ask_first)
@@ -261,7 +259,7 @@ class SimObserver:
         client = self._direct_client if is_direct else self._client
         get_period = self._get_own_address_period if is_direct else self._get_probe_period
 
-        def ask_status() -> None:
+        def request_status() -> None:
             began = self.world.now
 
             def handle_outcome(outcome: Outcome) -> None:
@@ -269,38 +267,38 @@ class SimObserver:
                     outcome["body"] = ""
                 self.emit(node.name, kind, outcome)
                 self._repeated.note_answer(node.name, outcome)
-                self._repeated.schedule_next(began, lambda: get_period(node.name), ask_status)
+                self._repeated.schedule_next(began, lambda: get_period(node.name), request_status)
 
-            client.ask_store(
+            client.request_store(
                 node, _STATUS_REQUEST, deadline, lambda o: self._delay_by_stall(deadline, o, handle_outcome)
             )
 
-        self._call_later(self._noise.uniform(0, first_s * self._pace.get_share()), ask_status)
+        self._call_later(self._noise.uniform(0, first_s * self._pace.get_share()), request_status)
 
     def _get_probe_period(self, name: str) -> float:
         if self.style == "recorder":
             return RECORDER_PERIOD_S
-        return self._pace.get_period(RepeatedQuestion.PUBLISHED_PORT, share=self._pace.get_share(name))
+        return self._pace.get_period(Poll.PUBLISHED_PORT, share=self._pace.get_share(name))
 
     def _get_own_address_period(self, name: str) -> float:
-        return self._pace.get_period(RepeatedQuestion.OWN_ADDRESS, share=self._pace.get_share(name))
+        return self._pace.get_period(Poll.OWN_ADDRESS, share=self._pace.get_share(name))
 
     def _read_metrics(self, node: StoreNode) -> None:
         def handle_outcome(outcome: Outcome) -> None:
             if outcome.get("status") == 200:
                 self.emit(node.name, "metrics", tikv_metrics.reduce_metrics(outcome["body"].decode()))
             self._call_later(
-                self._pace.get_period(RepeatedQuestion.STORE_METRICS, share=self._pace.get_share()),
+                self._pace.get_period(Poll.STORE_METRICS, share=self._pace.get_share()),
                 lambda: self._read_metrics(node),
             )
 
-        self._client.ask_store(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
+        self._client.request_store(node, _METRICS_REQUEST, tikv_metrics.DEADLINE_S, handle_outcome)
 
-    def _ask_status(self, node: StoreNode, on_end: Callable[[Outcome], None]) -> None:
-        self._client.ask_store(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
+    def _request_status(self, node: StoreNode, on_end: Callable[[Outcome], None]) -> None:
+        self._client.request_store(node, _STATUS_REQUEST, tikv.DEADLINE_S, on_end)
 
-    def _ask_ping(self, member: PdMember, on_end: Callable[[Outcome], None]) -> None:
-        self._client.ask_member(member, _PING_QUESTIONS[0].request, pd.PING_DEADLINE_S, on_end)
+    def _request_ping(self, member: PdMember, on_end: Callable[[Outcome], None]) -> None:
+        self._client.request_member(member, _PING_POLLS[0].request, pd.PING_DEADLINE_S, on_end)
 
     def _delay_by_stall(self, deadline: float, outcome: Outcome, on_end: Callable[[Outcome], None]) -> None:
         """Delay an answer that came while the observer was stalled, or let it time out."""
@@ -311,7 +309,7 @@ class SimObserver:
         outcome["rtt_ms"] = round(outcome["rtt_ms"] + wait * 1000, 2)
         if outcome["rtt_ms"] > deadline * 1000 and "error" not in outcome:
             outcome = {"error": "ReadTimeout", "msg": "", "rtt_ms": outcome["rtt_ms"]}
-        self._call_later(wait, lambda: on_end(outcome))  # the next question waits as well
+        self._call_later(wait, lambda: on_end(outcome))  # the next poll waits as well
 
     # -- the observer's own pulse --------------------------------------------------------------------------------------
 
@@ -319,7 +317,7 @@ class SimObserver:
         wait = self.stalls.get_time_left(self.t)
         lag = wait + abs(self._noise.gauss(0.0, 0.0012)) + self.world.kernel.strain.draw_wait(self.world.now)
         self._call_later(wait, lambda: self.emit(CONSOLE, "tick", {"lag_ms": round(lag * 1000, 1)}))
-        self._call_later(self._pace.get_period(RepeatedQuestion.TICK) + wait, self._emit_tick)
+        self._call_later(self._pace.get_period(Poll.TICK) + wait, self._emit_tick)
 
     def _emit_source_health(self) -> None:
         for name in (*_SOURCE_NAMES, *self.world.pd.members):
@@ -350,12 +348,12 @@ def _reduce_as_recorder(kind: str, data: Any) -> Any:
     return kept
 
 
-def _reduce_answer(question: _ObserverQuestion, outcome: Outcome) -> dict[str, Any]:
+def _reduce_answer(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
     if "error" in outcome:
         return outcome
-    if question.reducer is None:
+    if poll.reducer is None:
         return {**outcome, "body": ""}
-    answer = pd.reduce_answer(question.reducer, decode_answer("", outcome["status"], outcome["body"]))
+    answer = pd.reduce_answer(poll.reducer, decode_answer("", outcome["status"], outcome["body"]))
     return {**answer, "rtt_ms": outcome["rtt_ms"]}
 
 
@@ -370,12 +368,12 @@ class _IdleConnectionWatch:
         observer: SimObserver,
         container: SimContainer,
         port: int,
-        ask: Callable[[Callable[[Outcome], None]], None],
+        send_request: Callable[[Callable[[Outcome], None]], None],
     ) -> None:
         self._observer = observer
         self._container = container
         self._port = port
-        self._ask = ask
+        self._request = send_request
         self._port_state = self._get_port_state()[0]
         observer.world.kernel.refreshers.append(self._check_port)
 
@@ -391,7 +389,7 @@ class _IdleConnectionWatch:
             and state in (PortState.REFUSED, PortState.RESET)
             and before in (PortState.OPEN, PortState.FROZEN)
         ):
-            self._observer.world.kernel.call_later(linger + 0.002, lambda: self._ask(self._emit_outcome))
+            self._observer.world.kernel.call_later(linger + 0.002, lambda: self._request(self._emit_outcome))
 
     def _emit_outcome(self, outcome: Outcome) -> None:
         closed = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": outcome["rtt_ms"]}

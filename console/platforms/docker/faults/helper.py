@@ -201,7 +201,7 @@ async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability
     """
     if await lab.engine.find_image(HELPER_IMAGE) is None:
         return Availability(False, f"the helper image {HELPER_IMAGE} is not on this engine", BUILD_IMAGE_HINT)
-    return await lab.ask_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
+    return await lab.request_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
 
 
 async def _probe_kernel(lab: DockerLab) -> dict[str, str]:

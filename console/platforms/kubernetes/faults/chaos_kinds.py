@@ -61,7 +61,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     async def check_availability(self, lab: KubeLab) -> Availability:
         try:
-            await lab.ask_once(f"objects of {self.object_kind}", lambda: self._list_one(lab), AVAILABILITY_CACHE_S)
+            await lab.request_once(f"objects of {self.object_kind}", lambda: self._list_one(lab), AVAILABILITY_CACHE_S)
         except PlatformError as error:
             return Availability(False, chaos_objects.NOT_INSTALLED if error.missing else str(error))
         return Availability(True)

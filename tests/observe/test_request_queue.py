@@ -1,4 +1,4 @@
-"""Test that questions are asked one after the other while answers are prompt, and that none waits for long."""
+"""Test that polls are asked one after the other while answers are prompt, and that none waits for long."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import pytest
 
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.observe.clock import Clock
-from console.observe.pace import LEARNING_ANSWERS, Pace, QuestionQueue, Tempo
+from console.observe.pace import LEARNING_ANSWERS, Pace, RequestQueue, Tempo
 
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 
 
-async def test_the_next_question_waits_for_the_answer_before_it() -> None:
-    turns, under_way, most = QuestionQueue(), 0, 0
+async def test_the_next_poll_waits_for_the_answer_before_it() -> None:
+    turns, under_way, most = RequestQueue(), 0, 0
 
-    async def ask_question() -> None:
+    async def send_request() -> None:
         nonlocal under_way, most
         turn = await turns.wait_for_turn(0.0)
         assert turn is not None
@@ -27,14 +27,14 @@ async def test_the_next_question_waits_for_the_answer_before_it() -> None:
         under_way -= 1
         turns.end_turn(turn)
 
-    await asyncio.gather(*(ask_question() for _ in range(9)))
+    await asyncio.gather(*(send_request() for _ in range(9)))
     assert (under_way, most) == (0, 1)
 
 
 def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -> None:
-    queue, asked_at_ms = QuestionQueue(), list[int]()
+    queue, asked_at_ms = RequestQueue(), list[int]()
 
-    async def ask_question(start: float, late_ms: int) -> None:
+    async def send_request(start: float, late_ms: int) -> None:
         turn = await queue.wait_for_turn(start + late_ms / 1000)
         assert turn is not None
         asked_at_ms.append(round(1000 * (asyncio.get_running_loop().time() - start)))
@@ -42,14 +42,14 @@ def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -
 
     async def ask_all() -> None:
         start = asyncio.get_running_loop().time()
-        await asyncio.gather(*(ask_question(start, late_ms) for late_ms in (40, 20, 60, 5)))
+        await asyncio.gather(*(send_request(start, late_ms) for late_ms in (40, 20, 60, 5)))
 
     run_in_virtual_time(ask_all())
     assert asked_at_ms == [5, 20, 40, 60]
 
 
 async def test_who_is_silent_or_gives_up_keeps_nobody_waiting() -> None:
-    turns = QuestionQueue()
+    turns = RequestQueue()
     assert await turns.wait_for_turn(0.0) is not None  # this turn never ends
     given_up = asyncio.create_task(turns.wait_for_turn(0.0))
     last = asyncio.create_task(turns.wait_for_turn(0.0))
@@ -59,7 +59,7 @@ async def test_who_is_silent_or_gives_up_keeps_nobody_waiting() -> None:
         assert await last is not None
 
 
-async def test_a_question_that_fails_gives_its_turn_back() -> None:
+async def test_a_poll_that_fails_gives_its_turn_back() -> None:
     pace, order, enough = Pace(lambda: 3), asyncio.Queue[str](), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
@@ -85,19 +85,19 @@ async def test_a_question_that_fails_gives_its_turn_back() -> None:
 
 @pytest.mark.parametrize("sign", [lambda pace: pace.note_answer("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
 async def test_the_first_bad_answer_and_news_rouse_who_rests(sign: Callable[[Pace], None]) -> None:
-    pace, asked = Pace(lambda: 3), asyncio.Queue[None]()
+    pace, requested = Pace(lambda: 3), asyncio.Queue[None]()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
 
-    async def ask_question() -> None:
-        asked.put_nowait(None)
+    async def send_request() -> None:
+        requested.put_nowait(None)
 
     resting = asyncio.create_task(
-        pace.repeat(Clock(), lambda: 0.25 if pace.tempo is Tempo.FULL else 3600.0, ask_question)
+        pace.repeat(Clock(), lambda: 0.25 if pace.tempo is Tempo.FULL else 3600.0, send_request)
     )
     async with asyncio.timeout(30):
-        await asked.get()  # the next question would come in an hour
+        await requested.get()  # the next poll would come in an hour
         await asyncio.sleep(0.01)
         sign(pace)
-        await asked.get()
+        await requested.get()
     resting.cancel()
