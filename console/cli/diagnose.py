@@ -12,7 +12,7 @@ import click
 from console.model.cluster_level import Level, list_open, list_reasons
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
-from console.model.standing_trouble import list_notes
+from console.model.health_problems import list_notes
 from console.model.view import View
 from console.settings import get_state_dir
 from console.storage import StorageError
@@ -189,8 +189,8 @@ def incidents(seconds: float, as_json: bool, **given: Any) -> int:
     else:
         click.echo("no incident")
     if not as_json:
-        troubles = list_reasons(view.cluster, view.incidents)
-        for text in (*(f"trouble: {t}" for t in troubles), *list_notes(view.cluster)):
+        problems = list_reasons(view.cluster, view.incidents)
+        for text in (*(f"trouble: {t}" for t in problems), *list_notes(view.cluster)):
             click.echo(text)
     return ExitCode.OK if view.level is Level.GREEN else ExitCode.CHECK_FAILED
 

@@ -49,15 +49,12 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
     state, crashes = recording
     analysis = state.analysis
     if as_json:
-        figures = {
-            name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "trouble", "unled")
-        }
+        figures = {name: getattr(state, name) for name in ("run", "not_done", "longest_gap_s", "history", "unled")}
+        figures["trouble"] = state.error
         emit_json({**msgspec.to_builtins(analysis), **figures, "crashes": [crash.to_data() for crash in crashes]})
     else:
         lines = (format_counts(analysis), analysis.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
-        click.echo(
-            "\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.trouble)))
-        )
+        click.echo("\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.error))))
         for crash in crashes:
             click.echo("\n    ".join((crash.summary, *crash.words.excerpt)))
         if crashes:

@@ -63,11 +63,11 @@ def load(
     if as_json:
         chosen = {name: getattr(state, name) for name in ("run", "workload", "rate", "through_sql")}
         intervals = [_to_data(tick) for tick in ticks]
-        emit_json({**chosen, **_to_data(total), "trouble": state.trouble or None, "intervals": intervals})
+        emit_json({**chosen, **_to_data(total), "trouble": state.error or None, "intervals": intervals})
     else:
         click.echo(_format_row("all", total))
-    if state.trouble:
-        raise CommandError(f"the load has ended: {state.trouble}", ExitCode.UNREACHABLE)
+    if state.error:
+        raise CommandError(f"the load has ended: {state.error}", ExitCode.UNREACHABLE)
     return ExitCode.OK
 
 

@@ -31,7 +31,7 @@ OBSERVE_TIMEOUT_S = 6.0
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def regions(as_json: bool, **given: Any) -> int:
-    """List regions with their leaders and peers. Of more than 200, only troubled, hot and moving ones are listed.
+    """List regions with their leaders and peers. Of more than 200, only unhealthy, hot and moving ones are listed.
     Exit 0: all are well, 1: some are not, 5: PD does not answer.
 
     \b
@@ -51,8 +51,8 @@ def regions(as_json: bool, **given: Any) -> int:
         if not listed.is_whole:
             checks = "".join(f"; {count:,} {check}" for check, count in failed_checks.items())
             click.echo(f"{len(evaluated)} of {listed.total:,} regions are listed{checks}")
-    is_troubled = any(h.state is not RegionState.OK for h in evaluated) or (failed_checks and not listed.is_whole)
-    return ExitCode.CHECK_FAILED if is_troubled else ExitCode.OK
+    has_problem = any(h.state is not RegionState.OK for h in evaluated) or (failed_checks and not listed.is_whole)
+    return ExitCode.CHECK_FAILED if has_problem else ExitCode.OK
 
 
 async def _read_cluster(options: Any) -> Cluster:

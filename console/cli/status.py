@@ -27,9 +27,9 @@ from console.model.component_health import (
     evaluate_store,
 )
 from console.model.exit_codes import ExitCode
+from console.model.health_problems import list_notes
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
-from console.model.standing_trouble import list_notes
 from console.model.view import View
 from console.session.service_checks import ServiceChecks
 
@@ -84,7 +84,7 @@ def services(as_json: bool) -> int:
     "least_s",
     type=Seconds(0, 600),
     default=0.0,
-    help="Observe the cluster for this time first, to find trouble that comes and goes.",
+    help="Observe the cluster for this time first, to find a problem that comes and goes.",
 )
 def status(as_json: bool, workload: bool, seconds: float, least_s: float, **given: Any) -> int:
     """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""

@@ -16,8 +16,8 @@ from console.model.cluster import Cluster, Member, PdRegion, PdStore, RegionChan
 from console.model.component import Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
+from console.model.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import HttpAnswer, Observation, Reach
-from console.model.standing_trouble import LEAVING_STATES, is_leaving
 from console.tikv.address import AddressBook, find_component_at, name_by_address
 from console.tikv.pd_answers import find_superseded
 

@@ -23,7 +23,7 @@ from console.tikv.tls import TlsError
 
 from .config import CheckConfig
 
-MAX_TROUBLE_LENGTH = 400
+MAX_ERROR_LENGTH = 400
 ConfigT = TypeVar("ConfigT", bound=CheckConfig)
 StateT_co = TypeVar("StateT_co", bound=msgspec.Struct, covariant=True)
 
@@ -38,9 +38,9 @@ class Work(Protocol[StateT_co]):
         """End in order."""
 
 
-def join_troubles(earlier: str, text: str) -> str:
-    """Return the troubles of a state with one more."""
-    return "; ".join(filter(None, (earlier, clean_line(text, MAX_TROUBLE_LENGTH))))
+def join_errors(earlier: str, text: str) -> str:
+    """Return the errors of a state with one more."""
+    return "; ".join(filter(None, (earlier, clean_line(text, MAX_ERROR_LENGTH))))
 
 
 def write_state(state: msgspec.Struct) -> None:
@@ -71,7 +71,7 @@ def run_child(
                 loop.add_signal_handler(signal.SIGTERM, work.stop)
                 return await work.run(commands)
         except (PlatformError, StorageError, TlsError) as error:
-            return build_failure(config, join_troubles("", str(error)))
+            return build_failure(config, join_errors("", str(error)))
 
     logging.basicConfig(format="%(asctime)s %(message)s")
     write_state(asyncio.run(run_config()))

@@ -163,9 +163,9 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
             cluster_id=cluster_id,
         )
         states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
-        trouble = states[-1].trouble if states and not states[-1].is_running else "the recorder could not remove them"
+        error = states[-1].error if states and not states[-1].is_running else "the recorder could not remove them"
         left = "keys" if parts else "database"
         owner = "load" if is_load_run(run) else "consistency check"
-        may_remain = bool(trouble) and not (states and states[-1].is_cluster_gone)
-        messages.append((f"found the {left} of the {owner} {run}; {trouble or 'removed'}", may_remain))
+        may_remain = bool(error) and not (states and states[-1].is_cluster_gone)
+        messages.append((f"found the {left} of the {owner} {run}; {error or 'removed'}", may_remain))
     return messages

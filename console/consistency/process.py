@@ -22,7 +22,7 @@ from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
 
-from .child import join_troubles, run_child, write_state
+from .child import join_errors, run_child, write_state
 from .config import CONCLUDE_LINE, HISTORY_FOLDER, CheckConfig
 from .coverage import FaultCoverage
 from .history import HistoryWriter
@@ -82,7 +82,7 @@ class CheckProcess:
             finally:
                 await self._remove_keys()
         except (PlatformError, StorageError, OSError) as error:
-            self._note_trouble(str(error))
+            self._note_error(str(error))
         finally:
             for task in helpers:
                 task.cancel()
@@ -177,7 +177,7 @@ class CheckProcess:
         await self._note_faults(recorder, self._coverage)
         self._coverage.finish()
         if not self._stop.is_set():
-            self._note_trouble(f"it ended by itself after {MAX_OPERATIONS:,} operations")
+            self._note_error(f"it ended by itself after {MAX_OPERATIONS:,} operations")
 
     async def _keep_covering(self, recorder: Recorder, coverage: FaultCoverage) -> None:
         while True:
@@ -201,7 +201,7 @@ class CheckProcess:
         try:
             await self._keys.remove()
         except KeysRemainError as error:
-            self._note_trouble(str(error))
+            self._note_error(str(error))
             is_removed = False
         analysis = self._state.analysis
         result = (
@@ -216,9 +216,9 @@ class CheckProcess:
             {"lab": config.lab, "id": config.run, "keys_removed": is_removed, **result},
         )
 
-    def _note_trouble(self, text: str) -> None:
+    def _note_error(self, text: str) -> None:
         _log.warning("check %s: %s", self._config.run, text)
-        self._state = replace(self._state, trouble=join_troubles(self._state.trouble, text))
+        self._state = replace(self._state, error=join_errors(self._state.error, text))
 
     async def _keep_reporting(self) -> None:
         while True:
@@ -246,6 +246,4 @@ class CheckProcess:
 
 
 if __name__ == "__main__":
-    run_child(
-        CheckConfig, CheckProcess, lambda config, trouble: CheckState(config.run, CheckPhase.ENDED, trouble=trouble)
-    )
+    run_child(CheckConfig, CheckProcess, lambda config, error: CheckState(config.run, CheckPhase.ENDED, error=error))

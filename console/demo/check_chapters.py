@@ -96,8 +96,8 @@ class CheckChapters:
         if self._is_ours:
             self._is_ours = False
             state = await self._session.consistency.stop() or self._state
-            if state.trouble:
-                self._note_deviation(f"the check: {state.trouble}")
+            if state.error:
+                self._note_deviation(f"the check: {state.error}")
             if self.is_violated() and not state.was_stale:
                 self._note_deviation(f"the check found a violation: {state.analysis.reason}")
 

@@ -100,7 +100,7 @@ class Ledger:
             signal: If it is not the symptom's usual one.
             is_extreme: Strong enough for one even on a busy host.
         """
-        if component in self._departed:  # Whatever becomes of it is no trouble of the cluster.
+        if component in self._departed:  # Whatever becomes of it is no problem of the cluster.
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal

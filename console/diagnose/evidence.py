@@ -88,7 +88,7 @@ def list_candidates(incident: Incident, cluster: Cluster) -> tuple[str, ...]:
 def list_findings(incident: Incident, component: str) -> list[Finding]:
     """List the findings that say something about the cause on a component, which its aftermath does not.
 
-    Of what is left over from the cause before, only the clients' trouble counts.
+    Of what is left over from the cause before, only the clients' problem counts.
     """
     here = (f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over))
     return [f for f in here if not f.is_aftermath]

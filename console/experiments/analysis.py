@@ -245,8 +245,8 @@ def _find_stop_reason(state: RunState) -> str:
 
 def _list_surprises(state: RunState, unintended: Sequence[str]) -> tuple[str, ...]:
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
-    if state.check is not None and state.check.trouble:
-        surprises.append(f"the consistency check: {state.check.trouble}")
+    if state.check is not None and state.check.error:
+        surprises.append(f"the consistency check: {state.check.error}")
     missed = [s for s in state.during if not s.met]
     if missed:
         surprises.append(

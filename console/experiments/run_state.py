@@ -32,10 +32,10 @@ from console.model.experiment import (
     StoreUse,
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu
 from console.model.quantity import parse_size
-from console.model.standing_trouble import find_troubles, is_leaving
 from console.model.vocabulary import Complaint
 
 
@@ -88,7 +88,7 @@ class EffectWatch:
 
 
 def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect, ...]:
-    troubled = {trouble.component for trouble in find_troubles(under_fault)}
+    with_problems = {problem.component for problem in find_health_problems(under_fault)}
     effects = []
     for health in evaluate_components(under_fault, Role.STORE):
         store = under_fault.stores.get(health.name)
@@ -101,7 +101,7 @@ def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect,
                 before=_measure_use(before.stores.get(health.name)),
                 under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # its figures are old
                 condition=health.condition.value,
-                spare=health.well and has_room and health.name not in troubled,
+                spare=health.well and has_room and health.name not in with_problems,
             )
         )
     return tuple(effects)

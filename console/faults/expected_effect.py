@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
+from console.model.health_problems import SMALL_VOLUME_BYTES, find_reserve
 from console.model.quantity import format_size, parse_size
-from console.model.standing_trouble import SMALL_VOLUME_BYTES, find_reserve
 from console.model.vocabulary import FaultWord
 
 from .fault_catalogue import MIN_FREE_MB

@@ -18,8 +18,8 @@ from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_whole
+from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.platform import PlatformError
-from console.model.standing_trouble import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
 

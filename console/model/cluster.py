@@ -60,7 +60,7 @@ class RegionList(Struct, frozen=True):
     at: float | None = None  # its time, None before the first
     total: int = 0
     regions: tuple[PdRegion, ...] = ()
-    is_whole: bool = True  # False where regions are too many: then it has troubled ones, and the first by key
+    is_whole: bool = True  # False where regions are too many: then it has unhealthy ones, and the first by key
     error: str = ""  # why the latest request failed
 
 

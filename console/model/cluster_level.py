@@ -19,8 +19,8 @@ from .component_health import (
 )
 from .consistency import CHECKED_COMPONENT
 from .finite_number import parse_whole
+from .health_problems import HealthProblem, find_health_problems
 from .incident import Incident
-from .standing_trouble import Trouble, find_troubles
 from .vocabulary import Symptom
 
 if TYPE_CHECKING:
@@ -128,7 +128,7 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     if not confirmed:
         if is_load_stalled(cluster):
             return Level.ORANGE
-        return Level.YELLOW if list_failing(cluster) or find_troubles(cluster) else Level.GREEN
+        return Level.YELLOW if list_failing(cluster) or find_health_problems(cluster) else Level.GREEN
     is_noticed = any(f.active and f.symptom in CLIENT_SYMPTOMS for i in confirmed for f in i.findings)
     return Level.ORANGE if is_noticed or len(confirmed) > 1 else Level.YELLOW
 
@@ -138,27 +138,27 @@ def list_open(incidents: Sequence[Incident]) -> list[Incident]:
     return [i for i in incidents if i.ended is None and i.sure]
 
 
-def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Trouble]:
+def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[HealthProblem]:
     """Return the reasons why the level is not green, beside the open incidents themselves."""
     if is_unobservable(cluster):
         errors = (s.error for s in cluster.sources.values() if not s.ok and s.error)
         reason = describe_console_delay(cluster) or next(errors, "") or "no store has been heard of"
         if not is_console_delayed(cluster) and _is_majority_only_unheard(cluster):
             reason = "most stores do not answer the console in time, though PD hears them"
-        return [Trouble(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
+        return [HealthProblem(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
     named = {component for i in list_open(incidents) for component in i.components}
     lost = find_lost_majority(cluster)
-    reasons = list[Trouble]()
+    reasons = list[HealthProblem]()
     if lost is not None:
-        reasons.append(Trouble(LOST_MAJORITY, "", f"more than half of the {lost.plural} are lost"))
+        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost.plural} are lost"))
     if is_load_stalled(cluster):
-        reasons.append(Trouble("stalled", "", "clients send requests, and none succeeds"))
+        reasons.append(HealthProblem("stalled", "", "clients send requests, and none succeeds"))
     reasons += [
-        Trouble(h.condition.value, h.name, f"{h.name} is {h.condition.value}: {h.why}")
+        HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.value}: {h.why}")
         for h in list_failing(cluster)
         if h.name not in named
     ]
-    return reasons + find_troubles(cluster)
+    return reasons + find_health_problems(cluster)
 
 
 def list_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[str]:

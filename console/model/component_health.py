@@ -18,8 +18,8 @@ from .component import (
     Role,
     natural_sort_key,
 )
+from .health_problems import is_joining, is_leaving, is_tombstone
 from .observation import Reach
-from .standing_trouble import is_joining, is_leaving, is_tombstone
 from .store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 _DOWN_STATES = ("exited", "dead", "removed", "paused")

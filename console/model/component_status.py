@@ -8,7 +8,7 @@ from enum import Enum, Flag, auto
 
 from .cluster import Cluster
 from .component_health import ComponentHealth, Condition
-from .standing_trouble import is_joining
+from .health_problems import is_joining
 from .vocabulary import FaultWord
 
 
@@ -65,7 +65,7 @@ CUT_OFF = ComponentStatus("cut off", "entirely", Links.ALL, LinkState.CUT)
 IMPAIRED = ComponentStatus("impaired")  # also for every fault without a row below
 UNSEEN = ComponentStatus("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
 RECOVERING = ComponentStatus("recovering", is_over=True)
-# These two are no trouble, so they count like a cause that is over.
+# These two are no problem, so they count like a cause that is over.
 JOINING = ComponentStatus("joining", is_over=True)
 LEAVING = ComponentStatus("leaving", is_over=True)
 _STATUS_BY_FAULT: Mapping[str, ComponentStatus] = {

@@ -116,7 +116,7 @@ class CheckState(Struct, frozen=True):
     stale_reads: bool = False
     ticks: tuple[CheckTick, ...] = ()
     history: str = ""  # the path of its history
-    trouble: str = ""  # why it could not go on, or why keys remain
+    error: str = field(default="", name="trouble")  # why it could not go on, or why keys remain
     unled: tuple[str, ...] = ()  # the stores that lead none of its keys
     oracles: tuple[OracleResult, ...] = ()  # known at its end
     is_cluster_gone: bool = False  # another cluster has replaced its own, so it has left no keys

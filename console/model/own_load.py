@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 LOAD_COMPONENT = "load"
 LOAD_RUN_SUFFIX = "-load"  # of its run, by which its keys are told from those of a check
@@ -51,7 +51,7 @@ class OwnLoadState(Struct, frozen=True):
     through_sql: bool = False
     number: int = 0  # of this report
     tick: LoadTick | None = None  # since the report before
-    trouble: str = ""  # why it could not go on, or why keys remain
+    error: str = field(default="", name="trouble")  # why it could not go on, or why keys remain
 
     @property
     def is_running(self) -> bool:

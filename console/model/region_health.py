@@ -123,7 +123,7 @@ def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
 def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = None) -> list[RegionHealth]:
     """Evaluate all regions in the order of their keys.
 
-    Where they are too many to list, evaluate the troubled, hot and moving ones, the worst first.
+    Where they are too many to list, evaluate the unhealthy, hot and moving ones, the worst first.
 
     Args:
         lost_stores: The stores that take no part in their Raft groups; by default those that are unable to lead.
@@ -145,14 +145,14 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
 def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
     states = {store: _evaluate_peer(region, store, lost) for store in (*region.voters, *region.learners)}
     live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
-    troubles = (
+    problems = (
         (RegionState.NO_MAJORITY, 2 * live_voters <= len(region.voters)),
         (RegionState.NO_LEADER, PeerState.LEADER not in states.values()),
         (RegionState.PEER_DOWN, PeerState.DOWN in states.values()),
         (RegionState.PEER_MISSING, len(region.voters) < replicas),
         (RegionState.LAGGING, PeerState.LAGGING in states.values()),
     )
-    state = next((state for state, holds in troubles if holds), RegionState.OK)
+    state = next((state for state, holds in problems if holds), RegionState.OK)
     if state is RegionState.NO_MAJORITY:  # the leader steps down, and nobody tells PD
         states = {s: PeerState.FOLLOWER if peer is PeerState.LEADER else peer for s, peer in states.items()}
     peers = {names.get(store, f"store-{store}"): peer for store, peer in states.items()}

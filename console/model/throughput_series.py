@@ -53,15 +53,15 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
     if find_shown_round(cluster) is not None:
         return _build_read_series(cluster.reads.rounds)
     intervals = cluster.workload.intervals
-    times_in_trouble = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
+    incident_periods = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
     # The times of an incident are known only to about an interval.
     marked = [
-        (i, any(began - i.seconds < i.t <= end + i.seconds for began, end in times_in_trouble)) for i in intervals
+        (i, any(began - i.seconds < i.t <= end + i.seconds for began, end in incident_periods)) for i in intervals
     ]
     losses = list[Loss]()
     usual = None
     for run in _split_into_runs(marked):
-        calm = [interval.ops for interval, is_in_trouble in run if not is_in_trouble][-USUAL_INTERVALS:]
+        calm = [interval.ops for interval, is_in_incident in run if not is_in_incident][-USUAL_INTERVALS:]
         usual = median(calm) if len(calm) >= RECENT_INTERVALS else None
         if not cluster.workload.by_stores:
             losses += _find_losses(run, usual or 0.0)
@@ -76,11 +76,11 @@ def _split_into_runs(marked: Sequence[MarkedInterval]) -> list[list[MarkedInterv
     """Split the intervals where the load was off: the next one may have another rate."""
     runs = list[list[MarkedInterval]]()
     counted_until = -math.inf
-    for interval, is_in_trouble in marked:
+    for interval, is_in_incident in marked:
         has_paused = interval.t - counted_until > RECENT_INTERVALS * interval.seconds
-        if not runs or (has_paused and not is_in_trouble):
+        if not runs or (has_paused and not is_in_incident):
             runs.append([])
-        runs[-1].append((interval, is_in_trouble))
+        runs[-1].append((interval, is_in_incident))
         counted_until = interval.t
     return runs
 
@@ -91,8 +91,8 @@ def _find_losses(run: Sequence[MarkedInterval], usual: float) -> list[Loss]:
     times_in_outage = {interval.t for outage in find_outages(intervals, usual) for interval in outage}
 
     def is_low(place: int) -> bool:
-        interval, is_in_trouble = run[place]
-        share = MIN_NORMAL_SHARE if is_in_trouble else MIN_RESUMED_SHARE
+        interval, is_in_incident = run[place]
+        share = MIN_NORMAL_SHARE if is_in_incident else MIN_RESUMED_SHARE
         return interval.ops <= share * usual or interval.t in times_in_outage
 
     losses = list[Loss]()

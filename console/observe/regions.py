@@ -19,7 +19,7 @@ from .supervised_source import Emit
 SHORT_LIST_REGIONS = 50  # a longer list is asked for less often
 SHORT_PERIOD_S = 1.0
 LONG_PERIOD_S = 5.0
-TROUBLE_CHECKS = ("down-peer", "miss-peer", "pending-peer")
+PROBLEM_CHECKS = ("down-peer", "miss-peer", "pending-peer")
 MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
 MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
 AskPd = Callable[[str, bool], Awaitable[PdAnswer]]  # given the path, and whether its count is enough
@@ -76,7 +76,7 @@ class RegionSource:
         answers = [await self._request(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
         # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
         rows = [reduce_region(_require_body(answer)) for answer in answers if answer.status != HTTPStatus.NOT_FOUND]
-        for check in TROUBLE_CHECKS:
+        for check in PROBLEM_CHECKS:
             path = f"/regions/check/{check}"
             if 0 < reduce_count(await self._read_body(path, True)) <= MAX_CHECKED_REGIONS:
                 rows += reduce_region_rows(await self._read_body(path))

@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from console.consistency.child import join_troubles, run_child, write_state
+from console.consistency.child import join_errors, run_child, write_state
 from console.consistency.config import RunningClient
 from console.consistency.key_space import KeySpace, KeysRemainError
 from console.faults.lab import Lab, read_loop_time
@@ -71,7 +71,7 @@ class OwnLoadProcess:
         try:
             await (self._run_second() if self._config.is_second else self._run_first())
         except (PlatformError, StorageError, OSError) as error:
-            self._note_trouble(str(error))
+            self._note_error(str(error))
         finally:
             listening.cancel()
             await self._keys.client.close()
@@ -126,7 +126,7 @@ class OwnLoadProcess:
         try:
             await self._keys.remove()
         except KeysRemainError as error:
-            self._note_trouble(str(error))
+            self._note_error(str(error))
             row["keys_removed"] = False
         await audit.append(self._db, "load", "load-ended", row)
 
@@ -191,12 +191,10 @@ class OwnLoadProcess:
         with contextlib.suppress(OSError):  # On a full disk the load goes on, and a fault on it is refused.
             self._files.write_heartbeat(Heartbeat(self._process, self._state, self._fault))
 
-    def _note_trouble(self, text: str) -> None:
+    def _note_error(self, text: str) -> None:
         _log.warning("load %s: %s", self._config.run, text)
-        self._state = replace(self._state, trouble=join_troubles(self._state.trouble, text))
+        self._state = replace(self._state, error=join_errors(self._state.error, text))
 
 
 if __name__ == "__main__":
-    run_child(
-        LoadConfig, OwnLoadProcess, lambda config, trouble: OwnLoadState(config.run, LoadPhase.ENDED, trouble=trouble)
-    )
+    run_child(LoadConfig, OwnLoadProcess, lambda config, error: OwnLoadState(config.run, LoadPhase.ENDED, error=error))

@@ -90,7 +90,7 @@ class CheckController:
             return refusal
         await self._has_begun.wait()
         state = self.state
-        return "" if state is None or state.is_running else state.trouble or "the check was stopped"
+        return "" if state is None or state.is_running else state.error or "the check was stopped"
 
     async def _start_process(self, request: CheckRequest, preview: CheckPreview) -> str:
         resources = self._resources
@@ -148,8 +148,8 @@ class CheckController:
         elif before is not None and before.run == state.run and before.stale_reads != state.stale_reads:
             self._emit(Noted(now, "check", f"stale reads are {'on' if state.stale_reads else 'off'}", "act"))
         if not state.is_running:
-            text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.trouble)))
-            is_good = state.analysis.verdict is Verdict.VALID and not state.trouble
+            text = "; ".join(filter(None, (format_counts(state.analysis), state.analysis.reason, state.error)))
+            is_good = state.analysis.verdict is Verdict.VALID and not state.error
             self._emit(Noted(now, "check", f"the check has ended: {text}", "good" if is_good else "bad"))
 
     def set_stale_reads(self, on: bool) -> bool:
@@ -198,5 +198,5 @@ def _build_broken_state(state: CheckState) -> CheckState:
     analysis = state.analysis
     if analysis.verdict is Verdict.VALID:
         analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="the keys were not read at the end")
-    trouble = f"the recorder has died; see {LOG_NAME} in the data folder"
-    return replace(state, phase=CheckPhase.ENDED, analysis=analysis, trouble=trouble, ticks=())
+    error = f"the recorder has died; see {LOG_NAME} in the data folder"
+    return replace(state, phase=CheckPhase.ENDED, analysis=analysis, error=error, ticks=())

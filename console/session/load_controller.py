@@ -95,7 +95,7 @@ class LoadController:
             config = await self._start_process(request, preview)
         await self._has_begun.wait()
         if self.state is not None and not self.state.is_running:
-            raise LoadFailedError(self.state.trouble or "it was stopped")
+            raise LoadFailedError(self.state.error or "it was stopped")
         way = "through SQL in a database of its own" if config.through_sql else "on raw keys of its own"
         return f"{describe_workload(config.workload, config.rate)}, {way}"
 
@@ -134,8 +134,8 @@ class LoadController:
                 self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
                 self._remove_files(self.state.run)
                 await remove_dead_keys(self._resources, self._emit)
-                trouble = f"its process has died; see {LOG_NAME} in the data folder"
-                self._pass_on(replace(self.state, phase=LoadPhase.ENDED, trouble=trouble))
+                error = f"its process has died; see {LOG_NAME} in the data folder"
+                self._pass_on(replace(self.state, phase=LoadPhase.ENDED, error=error))
         finally:
             self._has_begun.set()
 
@@ -159,8 +159,8 @@ class LoadController:
         now = self._resources.clock.now()
         self.state = state
         self._feed(Observation(now, OWN_LOAD, "state", msgspec.json.decode(msgspec.json.encode(state))))
-        if state.trouble and not state.is_running:
-            self._emit(Noted(now, "console", f"the load has ended: {state.trouble}", "bad"))
+        if state.error and not state.is_running:
+            self._emit(Noted(now, "console", f"the load has ended: {state.error}", "bad"))
         for listener in self.listeners:
             listener(state)
 

@@ -394,7 +394,7 @@ class Operations:
             )
         await self.actor.record_action("load", on=False)
         await load.stop()
-        return f"load off: {load.state.trouble if load.state and load.state.trouble else 'its records are removed'}"
+        return f"load off: {load.state.error if load.state and load.state.error else 'its records are removed'}"
 
     def _offer_load_faults(self, state: OwnLoadState) -> None:
         """Where the platform has no faults of clients, they are there while the console's own load runs."""

@@ -13,7 +13,7 @@ from typing import Any
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import is_in_counter_range, parse_decimal, parse_whole
-from console.model.standing_trouble import LEAVING_STATES, TOMBSTONE_STATE
+from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 
 SQL_PREFIX = b"/topology/tidb/"
 _SQL_ADDRESS = re.compile(r"(([\w.:\[\]-]{1,200}):\d{1,5})/info", re.ASCII)

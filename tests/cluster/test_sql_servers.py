@@ -13,9 +13,9 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import list_reasons
 from console.model.component import Role
 from console.model.component_health import evaluate_components
+from console.model.health_problems import list_notes
 from console.model.measures import measure_cluster
 from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
-from console.model.standing_trouble import list_notes
 from console.observe.tikv_metrics import reduce_sql_metrics
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
 from console.tikv.command_line import find_bound_port, find_program_role

@@ -61,7 +61,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         last = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
-        assert (last.phase, last.trouble, world.raw.committed) == (CheckPhase.ENDED, "", {})
+        assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
         return last
 
     def run(act: str, target: str = "", *, reverts: bool = True, concludes: bool = True, **spec: object) -> CheckState:

@@ -55,7 +55,7 @@ async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
         finally:
             await session.close("the test is over")
         assert state is not None
-        assert (state.analysis.verdict, state.trouble, count_keys(server)) == (Verdict.VALID, "", 0)
+        assert (state.analysis.verdict, state.error, count_keys(server)) == (Verdict.VALID, "", 0)
     done = list_done_events(Path(state.history))
     assert len(done) == state.analysis.checked
     assert {event["node"] for event in done} == {"tikv0", "tikv1", "tikv2"}

@@ -79,7 +79,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         last = [state async for state in states][-1]
         ticking.cancel()
         await db.close()
-        assert (last.phase, last.trouble, world.raw.committed) == (CheckPhase.ENDED, "", {})
+        assert (last.phase, last.error, world.raw.committed) == (CheckPhase.ENDED, "", {})
         return last, world
 
     return lambda act, is_stale=False, **spec: run_in_virtual_time(play(act, is_stale, ClusterSpec(**spec)))

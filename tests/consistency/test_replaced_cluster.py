@@ -75,8 +75,8 @@ def test_a_writer_ends_with_one_line_and_no_verdict(
         return last
 
     last = run_in_world(play)
-    assert last.trouble.startswith("the cluster was replaced")
-    assert last.trouble.count("replaced") == 1
+    assert last.error.startswith("the cluster was replaced")
+    assert last.error.count("replaced") == 1
     assert writer == "load" or last.analysis.verdict is Verdict.NOT_TESTED
 
 

@@ -143,7 +143,7 @@ def run_check(folder: Path, server: SqlStandIn) -> CheckState:
         assert not await db.fetch_rows("SELECT 1 FROM check_keys")
         ticking.cancel()
         await db.close()
-        assert (last.trouble, lab.world.raw.committed) == ("", {})
+        assert (last.error, lab.world.raw.committed) == ("", {})
         assert len(server.data.execute("PRAGMA database_list").fetchall()) == 1
         return last
 

@@ -125,7 +125,7 @@ def test_a_container_held_back_by_its_quota(well: tuple[Detection, Stream]) -> N
 
 
 @pytest.mark.thorough
-def test_one_burst_of_throttling_is_nobodys_trouble(well: tuple[Detection, Stream]) -> None:
+def test_one_burst_of_throttling_is_nobodys_error(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     assert feed_all(detection, throttle_store(stream, 30, 50, lambda t: 0.5 if t == 36 else 0.0)) == ()
 

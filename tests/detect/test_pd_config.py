@@ -33,7 +33,7 @@ def test_a_lowered_limit_is_said_with_what_it_was() -> None:
     [(15, 15), (15, 200, 15), (200, 15), (15, 10), (15, 0.1, 15), (0.1, 0.1), (None, None)],
     ids=["as ever", "raised and set back", "set back", "tuned", "over", "always so", "not told"],
 )
-def test_a_tuned_limit_is_nobodys_trouble(rates: tuple[float | None, ...]) -> None:
+def test_a_tuned_limit_is_nobodys_error(rates: tuple[float | None, ...]) -> None:
     assert list_limit_findings(*rates) == []
 
 

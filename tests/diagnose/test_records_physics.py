@@ -235,7 +235,7 @@ def test_leaders_that_leave_a_store_that_beats_and_peers_left_pending_are_a_cut_
     assert recorder.get_diagnosis() == ("isolate-peers", "tikv0")
 
 
-def test_peers_that_only_lag_for_a_moment_are_nobodys_trouble() -> None:
+def test_peers_that_only_lag_for_a_moment_are_nobodys_error() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(stream.run(0, 60))
     stream.leaders["tikv0"] = 2

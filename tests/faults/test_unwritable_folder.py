@@ -20,9 +20,9 @@ from .fixtures import Hand, Sessions
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("trouble", ["fill", "read_only"])
+@pytest.mark.parametrize("error", ["fill", "read_only"])
 async def test_all_is_put_back(
-    bed: Bed, lab: DockerLab, small_disk: SmallDisk, sessions: Sessions, monkeypatch: pytest.MonkeyPatch, trouble: str
+    bed: Bed, lab: DockerLab, small_disk: SmallDisk, sessions: Sessions, monkeypatch: pytest.MonkeyPatch, error: str
 ) -> None:
     """Both `revert` and a newly opened console revert the fault."""
     home = small_disk.folder / "state"
@@ -32,7 +32,7 @@ async def test_all_is_put_back(
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
     done = await hand.inject_or_fail("pause", "tikv1")
     await db.close()
-    getattr(small_disk, trouble)()
+    getattr(small_disk, error)()
     assert [i.id for i in await list_injections(False)] == [done.id]
     reverted = await revert_labs(None)
     assert [r.outcome for r in reverted.results] == [Outcome.COMPLETE]

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from console.model.component import Role
 from console.model.component_health import evaluate_components, evaluate_store
 from console.model.fault import InjectionRequest
+from console.model.health_problems import list_notes
 from console.model.platform import OpenError
-from console.model.standing_trouble import list_notes
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.processes import discovery, local, membership
 from console.platforms.processes.local_choice import find_local_lab

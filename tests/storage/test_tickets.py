@@ -44,7 +44,7 @@ async def test_two_consoles_and_a_restart_make_one_ticket_of_one_incident(tmp_pa
     await second.close()
 
 
-async def test_trouble_that_is_back_reopens_its_ticket_and_other_trouble_has_its_own(db: Database) -> None:
+async def test_error_that_is_back_reopens_its_ticket_and_other_error_has_its_own(db: Database) -> None:
     await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
     await tickets.record_end(db, "ann", "T1", 1010.0, "well")
     assert await tickets.record_sighting(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"

@@ -55,7 +55,7 @@ def test_the_state(state: str, words: str) -> None:
     assert build_cluster_status(fakes.STATES[state]).state.words == words
 
 
-def test_a_cluster_in_trouble_is_not_called_healthy_because_nobody_here_did_it() -> None:
+def test_a_cluster_in_error_is_not_called_healthy_because_nobody_here_did_it() -> None:
     view = replace(fakes.build_injected(), injections=(), timers=())
     assert build_cluster_status(view).state.words == "a store lost"
     assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.words == "degraded"

@@ -19,7 +19,7 @@ from console.tikv.timestamp_client import convert_to_wall
 from .checker import Checker, OracleClients
 
 POLL_S = 1.0
-_TROUBLE_BY_CHECK = {
+_PROBLEM_BY_CHECK = {
     "extra-peer": "a surplus replica",
     "learner-peer": "a learner",
     "pending-peer": "a replica that lags behind",
@@ -76,30 +76,30 @@ class SettlingChecker(Checker):
                     raise
             else:
                 first = first or now
-                troubles = self._list_troubles(now)
+                problems = self._list_problems(now)
                 is_stuck = self._follows_resolved and now.resolved <= first.resolved
                 # The oldest lock holds the timestamp, and the transactions of a TiDB may keep one for long.
                 if is_stuck and not (is_late and self._config.through_sql):
-                    troubles.append("the resolved timestamp stands still")
-                if not troubles:
+                    problems.append("the resolved timestamp stands still")
+                if not problems:
                     return OracleResult(self.oracle, 0, self._describe_success(waited_s, is_stuck=is_stuck))
                 if is_late:
-                    return OracleResult(self.oracle, len(troubles), f"after {waited_s:.0f} s, {'; '.join(troubles)}")
+                    return OracleResult(self.oracle, len(problems), f"after {waited_s:.0f} s, {'; '.join(problems)}")
             await asyncio.sleep(POLL_S / self._config.speed)
 
-    def _list_troubles(self, now: ClusterSnapshot) -> list[str]:
+    def _list_problems(self, now: ClusterSnapshot) -> list[str]:
         """Return the replicas and leaders that have not settled."""
-        troubles = []
-        for check, trouble in _TROUBLE_BY_CHECK.items():
+        problems = []
+        for check, problem in _PROBLEM_BY_CHECK.items():
             count = now.regions_by_check[check]
             if count > self._before.regions_by_check[check]:
-                troubles.append(f"PD lists {pluralize(count, 'region')} with {trouble}")
+                problems.append(f"PD lists {pluralize(count, 'region')} with {problem}")
         if now.leader_gap > max(self._before.leader_gap, LEADER_TOLERANCE):
             counts = now.leaders_by_store
             fewest = min(counts, key=counts.__getitem__)
             most = max(counts, key=counts.__getitem__)
-            troubles.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
-        return troubles
+            problems.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
+        return problems
 
     def _describe_success(self, waited_s: float, *, is_stuck: bool) -> str:
         resolved = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
@@ -109,7 +109,7 @@ class SettlingChecker(Checker):
 
     async def _read_config(self) -> ClusterSnapshot:
         """Raises PlatformError."""
-        counts = {check: await self._count_regions(check) for check in _TROUBLE_BY_CHECK}
+        counts = {check: await self._count_regions(check) for check in _PROBLEM_BY_CHECK}
         stores = await self._lab.pd_queries.list_stores()
         leaders = {
             row["component"]: row["leaders"]

@@ -9,7 +9,7 @@ from typing import Any
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
 from console.model.finite_number import parse_whole, read_finite
-from console.model.standing_trouble import may_be_held
+from console.model.health_problems import may_be_held
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord, Symptom
 from console.tikv.names import WHOLE_PD
 
@@ -118,20 +118,20 @@ class SlowHoldDetector(Detector):
 
     def __init__(self) -> None:
         self._inferred: set[int] = set()  # ids of the held stores, where PD does not name them
-        self._troubled_at: dict[str | None, float] = {}
+        self._other_symptom_at: dict[str | None, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
-        """Report the held stores that have had no other trouble for a while."""
+        """Report the held stores that have had no other problem for a while."""
         if "slow" not in cluster.config:
             return
-        self._troubled_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
+        self._other_symptom_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
         named = _read_part(cluster.config, "slow").get("stores")
         is_named = isinstance(named, list)
         held = named if isinstance(named, list) else self._infer_held(cluster)
         names = {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held} if held else set()
         ledger.clear_all(self.raises, but=names)
         for name in names:
-            if cluster.t - self._troubled_at.get(name, -SETTLED_S) >= SETTLED_S:
+            if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
                 other = "evicted" if is_named else "has probably evicted"
                 ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=other, fault=FaultWord.EVICTION)
 

@@ -9,7 +9,7 @@ from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.component import natural_sort_key
 from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
-from console.model.standing_trouble import is_joining, is_tombstone
+from console.model.health_problems import is_joining, is_tombstone
 from console.model.text import join_words
 from console.model.vocabulary import Symptom
 

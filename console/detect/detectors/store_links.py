@@ -1,7 +1,7 @@
 """Detector over the stores' reports on their links: to each other, and to PD.
 
 Stores test their links to each other ten times a second. Depending on its version, TiKV counts every test, so that
-missing ones show a lost link, or only the late ones, so that a row of them shows trouble (docs/facts/tikv.md 2.5).
+missing ones show a lost link, or only the late ones, so that a row of them shows problem (docs/facts/tikv.md 2.5).
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from console.storage import StorageError
 from console.storage.watch_news import UnsentAlert, write_unsent_alerts
 
 from .alerts.alert import Alert, IncidentAlerts, parse_quiet_hours
-from .alerts.other_causes import AuditAlerts, Escalation, TroubleAlerts
+from .alerts.other_causes import AuditAlerts, Escalation, ProblemAlerts
 from .alerts.outbox import Outbox
 from .alerts.register import AlertRegister
 from .alerts.router import AlertRouter
@@ -67,7 +67,7 @@ class Watch:
         self._shown_unsent: tuple[UnsentAlert, ...] = ()
         self.router = AlertRouter(settings.alerts, outbox, register=self._register)
         self._alerts = IncidentAlerts(f"{session.resources.project}/{int(time.time())}", self._register)
-        self._trouble_alerts = TroubleAlerts(session.resources.project, self._register)
+        self._problem_alerts = ProblemAlerts(session.resources.project, self._register)
         db = session.resources.db
         self._audit_alerts = None if db is None else AuditAlerts(db, lab, session.resources.project)
 
@@ -135,9 +135,9 @@ class Watch:
         view = session.view()
         seeing = view.level is not Level.BLIND and not view.starting
         at = session.now(), time.time(), self._list_injected()
-        troubles = self._trouble_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
+        problems = self._problem_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
         list_due = partial(self._alerts.list_due_alerts, diagnosed, *at, seeing=seeing)
-        return [*await asyncio.to_thread(list_due), *troubles, *await self._list_audit_alerts()]
+        return [*await asyncio.to_thread(list_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:
         """Read the journal for a new incident, whose cause another process may have injected a moment ago.

@@ -19,8 +19,8 @@ from console.faults.kind import Check, SettingsUndo, Undo, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
 from console.model.finite_number import parse_whole
+from console.model.health_problems import SLOW_SCORE, may_be_held
 from console.model.platform import PlatformError
-from console.model.standing_trouble import SLOW_SCORE, may_be_held
 from console.tikv.pd_answers import reduce_slow_stores
 
 from . import admin as pd_admin

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
-from console.model.standing_trouble import TOMBSTONE_STATE
+from console.model.health_problems import TOMBSTONE_STATE
 from console.model.text import clean_line
 from console.tikv.address import PD_API
 from console.tikv.pd_answers import AnswerError, build_sql_servers_query, reduce_sql_servers

@@ -46,7 +46,7 @@ def describe_check(check: CheckState) -> list[Line]:
         verdict = line((format_counts(analysis), "t" if analysis.verdict is Verdict.VALID else "warn"))
     else:
         verdict = line(("the check is starting", "dim"))
-    limit = check.trouble or (check.describe_unled() if check.is_running else "")
+    limit = check.error or (check.describe_unled() if check.is_running else "")
     stale = "stale reads" if check.stale_reads and check.is_running else ""
     keys = line(("C", "key"), (" lanes", "dim"))
     return [verdict, line((limit, "warn")), line((stale, "warn")), draw_check_legend(check), keys]

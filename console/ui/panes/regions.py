@@ -9,6 +9,7 @@ from textual.reactive import reactive
 from console.model.cluster import Cluster, PdRegion
 from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.component import natural_sort_key
+from console.model.health_problems import is_tombstone
 from console.model.region_health import (
     FRESH_CHANGE_S,
     STALE_LIST_S,
@@ -19,7 +20,6 @@ from console.model.region_health import (
     is_list_current,
     name_store,
 )
-from console.model.standing_trouble import is_tombstone
 from console.model.text import pluralize
 from console.model.view import View
 from console.tikv.region_answers import format_key
@@ -86,8 +86,8 @@ class RegionTable(Listing):
             parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
         if has_list and listed.is_whole:
             counts = Counter(health.state for health in self.evaluated)
-            troubles = (state for state in RegionState if counts[state] and state is not RegionState.OK)
-            parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in troubles]
+            problems = (state for state in RegionState if counts[state] and state is not RegionState.OK)
+            parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in problems]
         else:
             parts += [line((f"{n:,} {check}", "warn")) for check, n in cluster.regions.counts.items() if n]
         faults = [name_injection(injection) for injection, _ in list_shown_injections(self.view)]
@@ -97,7 +97,7 @@ class RegionTable(Listing):
         if error := self.view.cluster.region_list.error:
             return join_parts([line((f"no new list from {error}", "warn"))], self.body_width - 4)
         if not self.view.cluster.region_list.is_whole and self.evaluated:
-            return line((f"{len(self.evaluated)} of the troubled, hot and moving regions", "dim"))
+            return line((f"{len(self.evaluated)} of the unhealthy, hot and moving regions", "dim"))
         legend = (line(glyph, (f" {state.value}", "dim")) for state, glyph in _PEER_GLYPHS.items())
         return join_parts(legend, self.body_width - 4, ("  ", "t")) if self._needs_legend else EMPTY_LINE
 
@@ -121,7 +121,7 @@ class RegionTable(Listing):
             rows = [*_build_store_rows(view, columns), *_build_list(shown, view, columns)]
         if not shown and self.filter_text:
             return [*rows, *_build_note("no row matches the filter", columns)]
-        note = "" if listed.is_whole or shown else "Troubled, hot and moving regions appear here."
+        note = "" if listed.is_whole or shown else "Unhealthy, hot and moving regions appear here."
         return [*rows, *_build_note(note, columns)]
 
     def _build_matrix(self, shown: list[RegionHealth], stores: list[str], width: int, columns: int) -> list[Row]:
@@ -192,7 +192,7 @@ def _build_store_name(view: View, name: str) -> Line:
 
 
 def _build_store_rows(view: View, columns: int) -> list[Row]:
-    """Return the summary by store; of many stores the troubled ones, then those with the most leaders."""
+    """Return the summary by store; of many stores the unhealthy ones, then those with the most leaders."""
     cluster = view.cluster
     known = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
     lost = build_cluster_status(view).lost

@@ -8,7 +8,7 @@ from console.model.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role
 from console.model.component_health import list_components
 from console.model.component_status import Links
-from console.model.standing_trouble import find_troubles
+from console.model.health_problems import find_health_problems
 from console.model.text import pluralize
 from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
@@ -123,8 +123,8 @@ class Topology(TopologyTable):
         if content.leaderless:
             total = pluralize(self.view.cluster.region_list.total, "region")
             parts.append(line(LOST_LEADER_CELL, (f" {content.leaderless} of {total} have no leader", "bad")))
-        elif not build_cluster_status(self.view).is_unknown and (troubles := find_troubles(self.view.cluster)):
-            parts.append(line(("▲ ", "warn"), (troubles[0].text, "t")))
+        elif not build_cluster_status(self.view).is_unknown and (problems := find_health_problems(self.view.cluster)):
+            parts.append(line(("▲ ", "warn"), (problems[0].text, "t")))
         states = {node.get_link_state(link) for node in content.nodes for link in Links}
         legend = [*(LINK_MARKS[state] for state in LINK_MARKS if state in states)]
         if any(HOT_CELL in node.cells for node in content.nodes):

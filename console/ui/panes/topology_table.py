@@ -10,8 +10,8 @@ from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.component_health import list_components
 from console.model.failure_words import describe_failure
+from console.model.health_problems import find_health_problems
 from console.model.observation import Reach
-from console.model.standing_trouble import find_troubles
 from console.model.view import View
 from console.tikv.names import find_role
 from console.ui.formatting import (
@@ -47,7 +47,7 @@ BAR_WIDTH = 8  # cells
 _NAME_COLUMN = Column("name", "STORE", 5, 100)
 _HOST_COLUMN = Column("host", "HOST", 4, 86)
 MAX_HOST_WIDTH = 12
-MAX_TROUBLES = 2  # lines
+MAX_PROBLEMS = 2  # lines
 _STORE_COLUMNS = (
     Column("id", "ID", 3, 40, right=True),
     Column("pd", "PD STATE", 12, 90),
@@ -202,10 +202,10 @@ class TopologyTable(Pane):
             rows.append(Row(self._build_host_line(hosts, columns)))
         if any(c.zone for c in cluster.instances.values()):
             rows.append(Row(self._build_zone_line(columns)))
-        troubles = find_troubles(cluster)
-        rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in troubles[:MAX_TROUBLES]]
-        if len(troubles) > MAX_TROUBLES:
-            rows.append(Row(line((f"  and {len(troubles) - MAX_TROUBLES} more like these", "dim"))))
+        problems = find_health_problems(cluster)
+        rows += [Row(line(("▲ ", "warn"), (clean_text(t.text), "t"))) for t in problems[:MAX_PROBLEMS]]
+        if len(problems) > MAX_PROBLEMS:
+            rows.append(Row(line((f"  and {len(problems) - MAX_PROBLEMS} more like these", "dim"))))
         return rows
 
     @property
@@ -383,7 +383,7 @@ class TopologyTable(Pane):
         return join_parts(brief, columns, (" ", "faint"))
 
     def _build_region_counts(self, words: tuple[str, ...]) -> list[Line]:
-        """Return the number of regions and the count for each kind of trouble, under these names."""
+        """Return the number of regions and the count for each kind of problem, under these names."""
         regions = self.view.cluster.regions
         total = "—" if regions.total is None else format_count(regions.total)
         parts: list[Line] = [line(("regions ", "head"), (total, "strong"))]

@@ -201,7 +201,7 @@ class Lanes(Listing):
         facts = (
             ("result", f"{format_counts(analysis)}; {check.not_done:,} not done"),
             ("writes", f"stalled for {check.longest_gap_s:.1f} s at the longest, in one of the key ranges"),
-            ("trouble", check.trouble),
+            ("error", check.error),
             ("history", hide_private(check.history) if self.view.is_presented else check.history),
         )
         for label, text in facts:

@@ -123,7 +123,7 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     shown = join_parts(parts if check.history else (), columns - measure_width(head))
     is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
     has_reason = analysis.checked or not check.is_running
-    reason = check.trouble or (analysis.reason if has_reason else "")
+    reason = check.error or (analysis.reason if has_reason else "")
     if not reason and check.is_running:
         reason = check.describe_unled()
     reason_tone = "bad" if tone == "bad" else "warn"

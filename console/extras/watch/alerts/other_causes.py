@@ -1,4 +1,4 @@
-"""Alerts that no new incident causes: unacknowledged tickets, rows of the audit log, and standing troubles."""
+"""Alerts that no new incident causes: unacknowledged tickets, rows of the audit log, and health problems."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from datetime import datetime
 
 from console.model.cluster import Cluster
 from console.model.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
+from console.model.health_problems import HealthProblem
 from console.model.incident import Incident
-from console.model.standing_trouble import Trouble
 from console.model.text import clean_line
 from console.model.ticket import Ticket, TicketState
 from console.settings import AlertRoute
@@ -28,8 +28,8 @@ _KEY_PREFIX = "ticket/"  # followed by the ticket's id and the start of its pres
 _WAITING_STATES = (TicketState.OPEN, TicketState.DIAGNOSED)
 PRODUCTION_CODE = "ENV_PRODUCTION"
 MAX_ROWS = 200  # read at once
-MIN_TROUBLE_S = 60.0  # replicas that are missing for a moment while PD moves data are no news
-TROUBLE_ENDED_S = 30.0
+MIN_PROBLEM_S = 60.0  # replicas that are missing for a moment while PD moves data are no news
+PROBLEM_ENDED_S = 30.0
 
 
 class Escalation:
@@ -164,8 +164,8 @@ class AuditAlerts:
         return Alert(key, Phase.BEGAN, severity, kind, "", title, text, row.at_wall, has_end=False)
 
 
-class TroubleAlerts:
-    """Remembers which troubles of a cluster were reported.
+class ProblemAlerts:
+    """Remembers which problems of a cluster were reported.
 
     Args:
         register: Also those that earlier watches reported.
@@ -175,7 +175,9 @@ class TroubleAlerts:
         self._cluster = cluster
         self._register = register
         self._key_prefix = f"{cluster}/trouble/"
-        self._lasting: dict[str, tuple[Trouble, float, float]] = {}  # by key: the trouble, its first and last time
+        self._lasting: dict[
+            str, tuple[HealthProblem, float, float]
+        ] = {}  # by key: the problem, its first and last time
         self._reported = {key for key, _ in register if key.startswith(self._key_prefix)}
 
     def list_due_alerts(
@@ -200,35 +202,37 @@ class TroubleAlerts:
         explained = {
             name for i in list_open(incidents) for name in ("", *i.components)
         }  # these have alerts of their own
-        for trouble in find_reasons(cluster, incidents):
-            if trouble.kind != UNKNOWN_STATE:
-                key = f"{self._key_prefix}{trouble.kind}/{trouble.component}"
-                self._lasting[key] = trouble, self._lasting.get(key, (trouble, now, now))[1], now
+        for problem in find_reasons(cluster, incidents):
+            if problem.kind != UNKNOWN_STATE:
+                key = f"{self._key_prefix}{problem.kind}/{problem.component}"
+                self._lasting[key] = problem, self._lasting.get(key, (problem, now, now))[1], now
         due_alerts = []
-        for key, (trouble, first, last) in list(self._lasting.items()):
-            if now - last >= TROUBLE_ENDED_S:
+        for key, (problem, first, last) in list(self._lasting.items()):
+            if now - last >= PROBLEM_ENDED_S:
                 del self._lasting[key]
-            elif key not in self._reported and last - first >= MIN_TROUBLE_S and trouble.component not in explained:
+            elif key not in self._reported and last - first >= MIN_PROBLEM_S and problem.component not in explained:
                 self._reported.add(key)
-                due_alerts.append(self._build_alert(key, Phase.BEGAN, trouble, wall, injected))
-        ended = [key for key in self._reported if key not in self._lasting and now >= TROUBLE_ENDED_S]
+                due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected))
+        ended = [key for key in self._reported if key not in self._lasting and now >= PROBLEM_ENDED_S]
         for key in ended:
             self._reported.remove(key)
             kind, _, component = key.removeprefix(self._key_prefix).partition("/")
-            trouble = Trouble(kind, component, " of ".join(filter(None, (kind, component))))
-            due_alerts.append(self._build_alert(key, Phase.OVER, trouble, wall, ()))
+            problem = HealthProblem(kind, component, " of ".join(filter(None, (kind, component))))
+            due_alerts.append(self._build_alert(key, Phase.OVER, problem, wall, ()))
         return due_alerts
 
-    def _build_alert(self, key: str, phase: Phase, trouble: Trouble, wall: float, injected: Sequence[str]) -> Alert:
-        severity = "critical" if trouble.kind == LOST_MAJORITY else "warning"
+    def _build_alert(
+        self, key: str, phase: Phase, problem: HealthProblem, wall: float, injected: Sequence[str]
+    ) -> Alert:
+        severity = "critical" if problem.kind == LOST_MAJORITY else "warning"
         prefix = "ended: " if phase is Phase.OVER else ""
         return Alert(
             key=key,
             phase=phase,
             severity=severity,
-            fault=trouble.kind,
-            component=trouble.component,
-            title=clean_line(f"{self._cluster}: {prefix}{trouble.text}", 200),
-            text=build_text(f"{prefix}{trouble.text}", injected=injected),
+            fault=problem.kind,
+            component=problem.component,
+            title=clean_line(f"{self._cluster}: {prefix}{problem.text}", 200),
+            text=build_text(f"{prefix}{problem.text}", injected=injected),
             at=wall,
         )

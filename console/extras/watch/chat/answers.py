@@ -9,10 +9,10 @@ from console.model.cluster_level import describe_parts, list_open, list_reasons
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import evaluate_components
 from console.model.diagnosis import Diagnosis, DiagnosisStatus
+from console.model.health_problems import list_notes
 from console.model.incident import Incident
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.standing_trouble import list_notes
 from console.model.ticket import Ticket
 from console.model.view import View
 from console.settings import NO_APPLICATION

@@ -106,9 +106,9 @@ class KubeLogin:
 
     async def _renew(self) -> None:
         began = time.monotonic()
-        is_after_trouble = self._refused is not None or self._failure is not None
+        is_after_failure = self._refused is not None or self._failure is not None
         try:
-            if is_after_trouble:
+            if is_after_failure:
                 self._reread_access()
             plugin = find_plugin(self.access)
             answer = await run_plugin(plugin, self.access, read_authority(self.access)) if plugin else None
@@ -119,7 +119,7 @@ class KubeLogin:
             self._failure = error
         finally:
             self._renewal = None
-        if is_after_trouble or self._failure is not None:
+        if is_after_failure or self._failure is not None:
             longest_s = MAX_PAUSE_S if find_plugin(self.access) else FIRST_PAUSE_S  # reading files disturbs nobody
             self._pause_s = min(max(2 * self._pause_s, FIRST_PAUSE_S), longest_s)
             self._paused_until = time.monotonic() + self._pause_s

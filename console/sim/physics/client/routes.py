@@ -78,14 +78,14 @@ class Routes:
     def refresh(self) -> None:
         """Check connections and regions after a change of the world."""
         client = self._client()
-        trouble = bool(self.lost_regions)
+        is_disturbed = bool(self.lost_regions)
         clean = bool(client.address) and not len(client.netns)
         for node in self.raft.stores.values():
             link = self.get_link(node)
             if not (clean and node.undisturbed and link.up):
                 link.update_state(self.fabric.check_connection(client, node.container, STORE_PORT))
-            trouble = trouble or not link.up
-        if trouble or self.raft.unhealthy or len(self._placed) != len(self.raft.regions):
+            is_disturbed = is_disturbed or not link.up
+        if is_disturbed or self.raft.unhealthy or len(self._placed) != len(self.raft.regions):
             self._placed.clear()
             self._weights.clear()
             for region in self.raft.regions.values():

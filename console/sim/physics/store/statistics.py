@@ -71,7 +71,7 @@ class LinkScore:
         self._at = 0.0
         self._is_rising = False
 
-    def set_trouble(self, now: float, is_late: bool) -> None:
+    def set_late(self, now: float, is_late: bool) -> None:
         """Note whether the tests take seconds from now on."""
         if is_late is not self._is_rising:
             self._value = float(self.get_value(now))
@@ -124,7 +124,7 @@ class Inspections:
             rtt = RTT_S + raft.get_wire_delay(source, target)
         is_cut = not is_linked and raft.is_up(source) and raft.is_up(target)
         rate = INSPECT_HZ if is_cut or (is_linked and rtt >= MIN_COUNTED_S) else 0.0
-        self._scores[key].set_trouble(now, is_cut)
+        self._scores[key].set_late(now, is_cut)
         if not is_linked and key not in self._lost and raft.is_up(source):
             failures = raft.stores[source].counters.unreachable
             failures[target] = failures.get(target, 0) + 1

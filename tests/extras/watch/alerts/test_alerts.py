@@ -116,7 +116,7 @@ def test_a_watch_that_begins_again_goes_on_with_what_was_told(tmp_path: Path) ->
     assert (over.key, over.phase) == (first.key, Phase.OVER)
 
 
-def test_the_same_trouble_anew_is_another_incident(tmp_path: Path) -> None:
+def test_the_same_error_anew_is_another_incident(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
@@ -153,7 +153,7 @@ def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_day_of_trouble_is_few_messages(tmp_path: Path) -> None:
+async def test_a_day_of_error_is_few_messages(tmp_path: Path) -> None:
     """Sixty incidents a day, two thirds of them flickers or informative, each looked at every ten seconds."""
     register = AlertRegister()
     alerts, arrived = IncidentAlerts("lab", register), list[Alert]()

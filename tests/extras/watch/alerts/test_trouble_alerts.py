@@ -1,8 +1,8 @@
-"""Test the alerts about troubles that are no incidents."""
+"""Test the alerts about problems that are no incidents."""
 
 from __future__ import annotations
 
-from console.extras.watch.alerts.other_causes import TroubleAlerts
+from console.extras.watch.alerts.other_causes import ProblemAlerts
 from console.extras.watch.alerts.register import AlertRegister
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.incident import Finding, Incident, Vantage
@@ -14,8 +14,8 @@ def build_cluster(available: str) -> Cluster:
     return Cluster(t=10, stores={"tikv0": Store("tikv0", pd=pd)})
 
 
-def test_a_trouble_that_lasts_is_reported_once_with_its_end() -> None:
-    alerts, titles = TroubleAlerts("lab", AlertRegister()), list[str]()
+def test_a_problem_that_lasts_is_reported_once_with_its_end() -> None:
+    alerts, titles = ProblemAlerts("lab", AlertRegister()), list[str]()
     for now, available in ((0, "3GiB"), (50, "2GiB"), (60, "1GiB"), (90, "1GiB"), (100, "50GiB"), (130, "50GiB")):
         titles += [a.title for a in alerts.list_due_alerts(build_cluster(available), (), now, 0.0)]
     assert titles == [
@@ -27,7 +27,7 @@ def test_a_trouble_that_lasts_is_reported_once_with_its_end() -> None:
 def test_a_component_with_an_open_incident_has_its_alert_already() -> None:
     finding = Finding(Vantage.PD, Symptom.NO_SPACE, "tikv0", 1.0, 1.0, "no space left")
     incidents = (Incident("i1", 1.0, 1.0, (finding,), ("tikv0",)),)
-    alerts = TroubleAlerts("lab", AlertRegister())
+    alerts = ProblemAlerts("lab", AlertRegister())
     assert [a for now in (0, 90) for a in alerts.list_due_alerts(build_cluster("0B"), incidents, now, 0.0)] == []
     assert len(alerts.list_due_alerts(build_cluster("0B"), (), 91, 0.0)) == 1
 
@@ -35,6 +35,6 @@ def test_a_component_with_an_open_incident_has_its_alert_already() -> None:
 def test_a_later_watch_reports_the_end_and_nothing_twice() -> None:
     register = AlertRegister()
     register.record_delivery("lab/trouble/low-space/tikv0", "team")
-    later = TroubleAlerts("lab", register)
+    later = ProblemAlerts("lab", register)
     assert [a for now in (0, 70) for a in later.list_due_alerts(build_cluster("1GiB"), (), now, 0.0)] == []
     assert [a.phase.value for a in later.list_due_alerts(build_cluster("50GiB"), (), 110, 0.0)] == ["over"]

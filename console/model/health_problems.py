@@ -1,4 +1,4 @@
-"""Troubles that last until somebody acts: full disks, lost replicas or leaders, dead servers.
+"""Problems that last until somebody acts: full disks, lost replicas or leaders, dead servers.
 
 A store that is taken out on purpose is none, and neither is a failing health check of an instance that serves; both are
 notes. Header, `status`, `incidents`, chats and the advisor name the same ones (`cluster_level.py`).
@@ -32,7 +32,7 @@ _REPLICA_CHECKS = (
 )
 
 
-class Trouble(NamedTuple):
+class HealthProblem(NamedTuple):
     """One reason why the level of the cluster is not green. While it lasts, only `text` may change."""
 
     kind: str
@@ -40,23 +40,23 @@ class Trouble(NamedTuple):
     text: str
 
 
-def find_troubles(cluster: Cluster) -> list[Trouble]:
-    """Return the standing troubles."""
+def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
+    """Return the health problems."""
     stores = {name: s.pd for name, s in cluster.stores.items() if s.pd and not s.pd.engine and not is_tombstone(s.pd)}
-    found = {name: _find_store_troubles(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
-    troubles = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
+    found = {name: _find_store_problems(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
+    problems = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
     total = cluster.regions.total
     for check, one, several in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
         if (count := cluster.regions.counts.get(check)) and not is_explained:
             text = f"{count} of {'the' if total is None else total} regions {one if count == 1 else several}"
-            troubles.append(Trouble(check, "", text))
+            problems.append(HealthProblem(check, "", text))
     if count := cluster.regions.leaderless:
-        troubles.append(Trouble("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
-    return troubles + _find_restarting(cluster, stores) + _find_instance_troubles(cluster)
+        problems.append(HealthProblem("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
+    return problems + _find_restarting(cluster, stores) + _find_instance_problems(cluster)
 
 
-def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[Trouble]:
+def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
     """Return the stores that keep restarting, of those that only PD shows: the deaths of an instance are incidents."""
     found = []
     for name, pd in stores.items():
@@ -64,18 +64,18 @@ def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[Tr
             starts = sum(pd.at - t < RESTARTS_WINDOW_S for t in pd.restarted_at)
             if starts > 1:
                 text = f"{name} keeps restarting: PD saw {starts} starts within {RESTARTS_WINDOW_S / 60:g} minutes"
-                found.append(Trouble("restarting", name, text))
+                found.append(HealthProblem("restarting", name, text))
     return found
 
 
-def _find_instance_troubles(cluster: Cluster) -> list[Trouble]:
+def _find_instance_problems(cluster: Cluster) -> list[HealthProblem]:
     """Return the components that have never started, and the cluster's other servers that have died."""
     found = []
     for name, c in cluster.instances.items():
         if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
-            found.append(Trouble("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
+            found.append(HealthProblem("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
         elif c.role is not Role.OTHER and c.reason and c.state == "created":
-            found.append(Trouble("pending", name, f"{name} {c.reason}"))
+            found.append(HealthProblem("pending", name, f"{name} {c.reason}"))
     return found
 
 
@@ -98,16 +98,18 @@ def _describe_death(instance: Instance) -> str:
 
 
 @lru_cache(maxsize=4096)
-def _find_store_troubles(name: str, free: str | None, size: str | None, slow_score: int | None) -> tuple[Trouble, ...]:
+def _find_store_problems(
+    name: str, free: str | None, size: str | None, slow_score: int | None
+) -> tuple[HealthProblem, ...]:
     found = []
     available = parse_size(free)
     capacity = parse_size(size)
     if available is not None and capacity and available < (reserve := find_reserve(capacity)):
         left = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
         text = f"{name} has {left}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
-        found.append(Trouble("low-space", name, text))
+        found.append(HealthProblem("low-space", name, text))
     if (slow_score or 0) >= SLOW_SCORE:
-        found.append(Trouble("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
+        found.append(HealthProblem("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
     return tuple(found)
 
 
@@ -140,7 +142,7 @@ def is_tombstone(store: PdStore | None) -> bool:
 
 
 def list_notes(cluster: Cluster) -> list[str]:
-    """Return one line for each state that is worth a look and no trouble: a store that is taken out on purpose, a
+    """Return one line for each state that is worth a look and no problem: a store that is taken out on purpose, a
     instance whose own health check fails, another one of the project that has died."""
     leaving = [
         f"{name} is leaving: {s.pd.regions or 0} regions to move"

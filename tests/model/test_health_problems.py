@@ -1,4 +1,4 @@
-"""Test the troubles that last: each is named, makes the level yellow, and a store that leaves on purpose is none."""
+"""Test the problems that last: each is named, makes the level yellow, and a store that leaves on purpose is none."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
 from console.model.cluster_level import Level, evaluate_level, list_reasons
 from console.model.component import Role
+from console.model.health_problems import find_health_problems, list_notes
 from console.model.observation import Observation
-from console.model.standing_trouble import find_troubles, list_notes
 
 WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
 FULL = "TiKV refuses writes below its reserve, by default 5 GiB"
@@ -32,18 +32,18 @@ def build_cluster(pd: PdStore, **regions: int) -> Cluster:
         (replace(WELL, slow_score=100), {}, ["PD calls tikv0 slow, by the worst score there is"]),
         (WELL, {"miss-peer": 12, "pending-peer": 3}, ["12 of 12 regions lack a replica"]),
         (WELL, {"down-peer": 1}, ["1 of 12 regions has a replica that does not answer"]),
-        (replace(WELL, state="Down"), {"down-peer": 12}, []),  # the store is the trouble, and its replicas follow
+        (replace(WELL, state="Down"), {"down-peer": 12}, []),  # the store is the problem, and its replicas follow
         (replace(WELL, state="Tombstone", available="0B", slow_score=100), {}, []),
     ],
 )
-def test_a_trouble_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
+def test_a_problem_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dict[str, int], said: list[str]) -> None:
     cluster = build_cluster(pd, **regions)
-    assert [t.text for t in find_troubles(cluster)] == said
+    assert [t.text for t in find_health_problems(cluster)] == said
     if pd.state == "Up":
         assert evaluate_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
 
 
-def test_what_is_worth_a_look_is_no_trouble() -> None:
+def test_what_is_worth_a_look_is_no_problem() -> None:
     cluster = build_cluster(replace(WELL, state="Offline"))
     container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
     cluster = replace(cluster, instances={"tikv0": container})
@@ -73,24 +73,24 @@ def answer(t: float, kind: str, body: object) -> Observation:
     return Observation(t, "pd0", kind, {"status": 200, "body": body})
 
 
-def list_troubles(*observations: Observation) -> list[str]:
-    return [t.text for t in find_troubles(fold_all(observations))]
+def list_problems(*observations: Observation) -> list[str]:
+    return [t.text for t in find_health_problems(fold_all(observations))]
 
 
-def test_regions_without_a_leader_are_a_trouble_unless_pd_is_still_learning() -> None:
+def test_regions_without_a_leader_are_a_problem_unless_pd_is_still_learning() -> None:
     def count(t: float) -> Observation:
         return answer(t, "regions", {"count": 12, "leaders": {"1": 5, "2": 4}})
 
-    assert list_troubles(count(1)) == ["PD knows no leader of 3 of 12 regions"]
+    assert list_problems(count(1)) == ["PD knows no leader of 3 of 12 regions"]
     election = [answer(t, "members", {"leader": leader}) for t, leader in ((0, "pd0"), (10, "pd1"))]
-    assert list_troubles(*election, count(20)) == []
-    assert list_troubles(*election, count(100))
+    assert list_problems(*election, count(20)) == []
+    assert list_problems(*election, count(100))
 
 
 def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
     def list_starts(*starts: tuple[float, int]) -> list[str]:
         row = {"id": 1, "addr": "tikv0:20160", "state": "Up"}
-        return list_troubles(*(answer(t, "stores", [{**row, "start": start}]) for t, start in starts))
+        return list_problems(*(answer(t, "stores", [{**row, "start": start}]) for t, start in starts))
 
     assert list_starts((0, 100), (10, 110)) == []
     assert list_starts((0, 100), (10, 110), (20, 120)) == ["tikv0 keeps restarting: PD saw 2 starts within 10 minutes"]
@@ -98,14 +98,14 @@ def test_a_store_that_only_pd_shows_keeps_restarting() -> None:
 
 
 @pytest.mark.parametrize(
-    ("image", "code", "troubles", "notes"),
+    ("image", "code", "problems", "notes"),
     [
         ("pingcap/tidb:v8.5.7", 137, ["sql, the cluster's SQL server, has exited with code 137"], []),
         ("pingcap/tidb:v8.5.7", 0, [], []),
         ("grafana/grafana", 1, [], ["sql, in the same project, has exited with code 1"]),
     ],
 )
-def test_another_container_that_died_is_named(image: str, code: int, troubles: list[str], notes: list[str]) -> None:
+def test_another_container_that_died_is_named(image: str, code: int, problems: list[str], notes: list[str]) -> None:
     container = Instance("lab-sql-1", "sql", Role.OTHER, "exited", exit_code=code, image=image)
     cluster = replace(build_cluster(WELL), instances={"sql": container})
-    assert ([t.text for t in find_troubles(cluster)], list_notes(cluster)) == (troubles, notes)
+    assert ([t.text for t in find_health_problems(cluster)], list_notes(cluster)) == (problems, notes)
