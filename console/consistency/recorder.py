@@ -93,7 +93,7 @@ class _Range:
     written_at: float
     keys: list[_Key] = field(default_factory=list)
     present: dict[Model, _Key] = field(default_factory=dict)
-    is_away: bool = False  # only reads are sent until one succeeds, for each lost write weakens the check
+    is_unreachable: bool = False  # only reads are sent until one succeeds, for each lost write weakens the check
     revisited_at: float = 0.0
 
 
@@ -222,7 +222,9 @@ class Recorder:
         while not self._is_stopping and self.outcomes.total() < MAX_OPERATIONS:
             await asyncio.sleep(BEAT_S - read_loop_time() % BEAT_S + self._random.uniform(0, MAX_JITTER_S))
             part = ranges[int(read_loop_time() / BEAT_S) % len(ranges)]
-            (step,) = ["read"] if part.is_away else self._random.choices([*self._shares], [*self._shares.values()])
+            (step,) = (
+                ["read"] if part.is_unreachable else self._random.choices([*self._shares], [*self._shares.values()])
+            )
             if step in SHARE_BY_BANK_STEP:
                 await (self._transfer(client) if step == "transfer" else self._read_bank(client))
                 continue
@@ -256,7 +258,7 @@ class Recorder:
             if peer is None and result.found:
                 key.seen = value if isinstance(value, int) else None
         if result.outcome is OperationOutcome.DONE:
-            part.is_away = False
+            part.is_unreachable = False
         # A read changes nothing, so one without an answer was not done.
         outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
         self._end(key, replace(operation, value=value, outcome=outcome, node=result.store))
@@ -278,7 +280,7 @@ class Recorder:
             part.written_at = self._now()
             key.seen = number
         key.unknown += result.outcome is OperationOutcome.UNKNOWN
-        part.is_away = bool(result.error)
+        part.is_unreachable = bool(result.error)
         found = tuple(map(_decode, result.found))
         self._end(key, replace(operation, outcome=result.outcome, node=result.store, found=found))
 

@@ -29,7 +29,7 @@ class Doubt(Enum):
     CONSOLE_DELAYED = "the console itself is short of CPU time"
     ALL_SILENT = "most processes miss answers, which points to their host or to the way there"
     SCRAPE = "the one thread of the status port may be writing its page of metrics"
-    PD_AWAY = "PD's leader does not answer"
+    PD_UNREACHABLE = "PD's leader does not answer"
     PD_NEW = "a new PD leader begins with old heartbeats"
     RETRIES = "clients repeat requests, and stores catch up"
     BUSY_HOST = "the host is short of CPU time, which slows every process"
@@ -84,7 +84,7 @@ class Noise:
         if signal is Signal.TIMEOUT and name not in self._suspects and self._is_scraped(name):
             yield Doubt.SCRAPE
         if signal in (Signal.PD, Signal.HEARTBEATS) and not self._is_pd_answering:
-            yield Doubt.PD_AWAY
+            yield Doubt.PD_UNREACHABLE
         changes = (cluster.leader_changed, cluster.pd_resumed)
         if signal is Signal.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
             yield Doubt.PD_NEW

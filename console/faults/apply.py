@@ -125,7 +125,7 @@ def has_answered(call: asyncio.Task[None]) -> bool:
     if not call.done() or call.cancelled():
         return call.done()  # only a series is cancelled, and only between two of its calls
     error = call.exception()
-    return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.away)
+    return not isinstance(error, TimeoutError) and not (isinstance(error, PlatformError) and error.retryable)
 
 
 async def _apply_in_time(kind: FaultKind[Any, Any], lab: Lab, undo: Undo) -> None:

@@ -54,7 +54,7 @@ class LabCanaryAccess:
             try:
                 return await build_identity(self._lab).prove()
             except PlatformError as error:
-                if not error.away or read_loop_time() > deadline:
+                if not error.retryable or read_loop_time() > deadline:
                     raise
             await asyncio.sleep(RETRY_S)
 

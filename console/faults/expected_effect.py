@@ -70,7 +70,7 @@ def read_use(cluster: Cluster, name: str, cores: int | None) -> TargetUse:
 
 def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
     """Return whether the fault is expected to be felt. The text is empty where that cannot be told."""
-    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.takes_away  # It has no size to compare.
+    fails_every_write = fault.kind == FaultWord.DISK_FULL and fault.removes_target  # It has no size to compare.
     rule = None if fails_every_write else _RULE_BY_KIND.get(fault.kind)
     effect = rule(fault, params, use) if rule is not None else Effect()
     if fault.kind == FaultWord.DISK_SLOW and effect.text and use.capacity_bytes:

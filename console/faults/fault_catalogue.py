@@ -117,7 +117,7 @@ _ALL_FAULTS = (
         help="Only the client cannot reach the target.",
         targets=_ANY_SERVER,
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.ONE_WAY,
@@ -148,7 +148,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("percent", 30, 1, 95, "%", "share of packets dropped"), _DIRECTION_PARAM),
         failure_type="latency",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.LATENCY,
@@ -162,7 +162,7 @@ _ALL_FAULTS = (
             Param("jitter", 5, 0, 1000, "ms", "random variation of the delay, up to this much"),
         ),
         failure_type="latency",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.REORDER,
@@ -176,7 +176,7 @@ _ALL_FAULTS = (
             Param("delay", 20, 1, 500, "ms", "delay of the others"),
         ),
         failure_type="latency",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.DUPLICATE,
@@ -187,7 +187,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("percent", 20, 1, 90, "%", "share sent twice"),),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.CORRUPT,
@@ -198,7 +198,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("percent", 5, 0.1, 50, "%", "share corrupted"),),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.BANDWIDTH,
@@ -209,7 +209,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("rate", 1000, 32, 1_000_000, "kbit/s", "bytes out at most"),),
         failure_type="latency",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.DNS,
@@ -219,7 +219,7 @@ _ALL_FAULTS = (
         help="Names no longer resolve; this shows only at a reconnect.",
         targets=(*_ANY_SERVER, Role.LOAD),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.FLAPPING,
@@ -245,7 +245,7 @@ _ALL_FAULTS = (
         targets=_STORE_OR_PD,
         params=(Param("offset", -600, -3600, 3600, "s", "how far it is off: -10m is behind, 30s ahead"),),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.CPU,
@@ -256,7 +256,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("percent", 10, 1, 400, "% of a core", "what it may use"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.CPU_STRESS,
@@ -267,7 +267,7 @@ _ALL_FAULTS = (
         targets=_ANY_SERVER,
         params=(Param("workers", 2, 1, 64, "loops", "busy loops"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.MEMORY,
@@ -288,7 +288,7 @@ _ALL_FAULTS = (
         targets=_STORE_OR_PD,
         params=(Param("kilobytes", 512, 1, 1_000_000, "kB/s", "write rate at most"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.DISK_HANG,
@@ -311,7 +311,7 @@ _ALL_FAULTS = (
         targets=_STORE_OR_PD,
         params=(Param("megabytes", 1024, 1, 1_000_000, "MB", "size of the file"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.LEADER_TRANSFER,
@@ -321,7 +321,7 @@ _ALL_FAULTS = (
         help="PD's leader hands over to another member; the leadership goes back on revert.",
         targets=(Role.PD,),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.EVICTION,
@@ -331,7 +331,7 @@ _ALL_FAULTS = (
         help="All leaders leave the store; the scheduler is removed on revert.",
         targets=(Role.STORE,),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.SCHEDULING_STOPPED,
@@ -341,7 +341,7 @@ _ALL_FAULTS = (
         help="PD stops moving leaders and replicas. The zero limits expire; a revert removes them at once.",
         targets=(Role.PD,),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.STORE_LIMIT,
@@ -352,7 +352,7 @@ _ALL_FAULTS = (
         targets=(Role.STORE,),
         params=(Param("rate", 0.1, 0.01, 1000, "peers/min", "for adding and for removing"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     *(
         Fault(
@@ -364,7 +364,7 @@ _ALL_FAULTS = (
             targets=(Role.PD,),
             is_background=True,
             failure_type="error",
-            takes_away=False,
+            removes_target=False,
             default_duration_s=60,
         )
         for word, title, signs, about in (
@@ -397,7 +397,7 @@ _ALL_FAULTS = (
         "PD would copy data. The rule is removed on revert.",
         targets=(Role.PD,),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.MISSING_LABEL,
@@ -408,7 +408,7 @@ _ALL_FAULTS = (
         "another store could take the replicas. Restored on revert.",
         targets=(Role.STORE,),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.SCALE_OUT,
@@ -419,7 +419,7 @@ _ALL_FAULTS = (
         "It runs until PD has moved every replica away; then its data and its tombstone are removed.",
         targets=(Role.STORE,),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
         default_duration_s=60,
     ),
     Fault(
@@ -436,7 +436,7 @@ _ALL_FAULTS = (
             ),
         ),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.HOT_KEYS,
@@ -447,7 +447,7 @@ _ALL_FAULTS = (
         targets=(Role.LOAD,),
         params=(Param("threads", 64, 1, 2048, "threads", "of the second client"),),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.CLIENT_PAUSED,
@@ -457,7 +457,7 @@ _ALL_FAULTS = (
         help="The client is frozen; the cluster is not. Resumed on revert.",
         targets=(Role.LOAD,),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.DUPLICATE_STORE,
@@ -469,7 +469,7 @@ _ALL_FAULTS = (
         "from PD.",
         targets=(Role.STORE,),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.CORRUPT_RECORD,
@@ -479,7 +479,7 @@ _ALL_FAULTS = (
         help="A canary record is damaged; no other data is. They are written anew, read back and removed on revert.",
         targets=(Role.LOAD,),
         failure_type="error",
-        takes_away=False,
+        removes_target=False,
     ),
     Fault(
         kind=FaultWord.LYING_DISK,
@@ -499,7 +499,7 @@ _ALL_FAULTS = (
         help=f"The store's folder of snapshots is full, and the rest of its disk is not. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
         failure_type="resource",
-        takes_away=False,
+        removes_target=False,
         destroys_data=True,
     ),
     Fault(

@@ -256,7 +256,7 @@ def _check_monitoring(situation: Situation) -> str | None:
 
 
 def _check_quorum(situation: Situation) -> str | None:
-    if situation.allow_quorum_loss or not situation.fault.takes_away:
+    if situation.allow_quorum_loss or not situation.fault.removes_target:
         return None
     # A fault that goes one by one takes each target away alone, so each is evaluated alone.
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
@@ -364,7 +364,7 @@ REFUSAL_CODES = tuple(code for code, _ in GUARD_RULES)
 
 def describe_quorum_effect(situation: Situation) -> str:
     """Return one sentence for the preview: whether PD and the regions keep their majority."""
-    if not situation.fault.takes_away or not situation.targets:
+    if not situation.fault.removes_target or not situation.targets:
         return "no majority is touched"
     # The preview names a lost majority even where the request allows that.
     if sentence := _check_quorum(replace(situation, allow_quorum_loss=False)):

@@ -214,7 +214,7 @@ class InjectionPlanner:
         if len(self._lab.hosts) > 1 and targets and not is_own_load:  # what one host can do another may not
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         defaults = {p.name: p.default for p in kind.spec.params}
-        takes_store_away = kind.spec.takes_away and any(t.role is Role.STORE for t in targets)
+        removes_store = kind.spec.removes_target and any(t.role is Role.STORE for t in targets)
         return Situation(
             fault=kind.spec,
             params={**defaults, **request.params},
@@ -232,7 +232,7 @@ class InjectionPlanner:
             allow_quorum_loss=request.allow_quorum_loss,
             missing_permission=self._lab.missing_permission,
             placement=placement,
-            shortage=await self._lab.pd_queries.find_replica_shortage() if takes_store_away else ReplicaShortage(),
+            shortage=await self._lab.pd_queries.find_replica_shortage() if removes_store else ReplicaShortage(),
             now=now,
             far_side=far_side,
         )

@@ -104,7 +104,7 @@ class RevertUnderWayError(PlatformError):
     """The cluster is carrying out a revert, and needs more time; the message says how far it is."""
 
     def __init__(self, progress: str) -> None:
-        super().__init__(progress, away=True)
+        super().__init__(progress, retryable=True)
 
 
 class TargetGoneError(Exception):

@@ -90,7 +90,7 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
         try:
             gains = await _count_new_snapshots(lab, plan, service)
         except PlatformError as error:
-            if error.away and read_loop_time() < deadline:
+            if error.retryable and read_loop_time() < deadline:
                 await asyncio.sleep(SNAPSHOT_POLL_S)
                 continue
             return f"it is not known whether a snapshot was sent: {error}"

@@ -252,7 +252,7 @@ async def _undo_and_verify(
         if isinstance(error, RevertUnderWayError):
             reason = f"{UNDER_WAY}: {error}; an open console goes on with it, and else the watchdog"
             return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, reason), outcome=Outcome.PARTIAL)
-        if error is not None and error.away:
+        if error is not None and error.retryable:
             end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
             reason = f"{error}; trying again until the engine answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
@@ -338,13 +338,15 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
             last_error = error
             if isinstance(error, RevertUnderWayError):  # It gets the time of a recovery too.
                 deadline = began + pace.undo_s + pace.verify_s
-            if not error.away:
+            if not error.retryable:
                 refusals += 1
         except TimeoutError:
             if refusals or isinstance(last_error, RevertUnderWayError):  # That reason says more than a timeout.
                 break
             engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
-            last_error = PlatformError(f"{engine} did not carry out the revert within {pace.undo_s:g} s", away=True)
+            last_error = PlatformError(
+                f"{engine} did not carry out the revert within {pace.undo_s:g} s", retryable=True
+            )
         await asyncio.sleep(max(0.0, min(pause, deadline - read_loop_time())))
         pause = min(2 * pause, MAX_PAUSE_S)
     return last_error

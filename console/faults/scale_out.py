@@ -288,7 +288,7 @@ async def _list_stores(lab: Lab) -> list[ListedStore]:
     body = read_mapping(await pd_admin.ask(lab, "GET", "/stores?state=0&state=1&state=2"))
     stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:
-        raise PlatformError("PD lists no store at all", away=True)
+        raise PlatformError("PD lists no store at all", retryable=True)
     return stores
 
 

@@ -35,7 +35,7 @@ async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
     url = _build_status_url(lab, store)
     answer = await lab.pd.request_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
     if not answer.ok:
-        raise PlatformError(f"GET /metrics: {answer.failure}", away=not answer.status)
+        raise PlatformError(f"GET /metrics: {answer.failure}", retryable=not answer.status)
     return reduce_metrics(answer.body)
 
 
@@ -88,5 +88,5 @@ async def _request_store(lab: Lab, store: InstanceFacts, method: str, path: str,
     url = _build_status_url(lab, store)
     answer = await lab.pd.request_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if not answer.ok:
-        raise PlatformError(f"{method} {path}: {answer.failure}", away=not answer.status)
+        raise PlatformError(f"{method} {path}: {answer.failure}", retryable=not answer.status)
     return answer.body

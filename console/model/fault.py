@@ -47,7 +47,7 @@ class Fault:
     help: str
     targets: tuple[Role, ...]
     params: tuple[Param, ...] = ()
-    takes_away: bool = True  # during the fault its target counts as lost for the quorum
+    removes_target: bool = True  # during the fault its target counts as lost for the quorum
     failure_type: str = "crash"  # latency, error, crash, resource
     default_duration_s: float = 300.0
     majority: bool = False  # the fault has an effect only on a majority of its targets' group

@@ -32,8 +32,8 @@ NOTES_KIND = "notes"  # of a platform: what the operator should know of its list
 PLATFORM_SOURCES = (DOCKER, KUBE, PLATFORM)
 # HTTP statuses of a request that never left for its component: a proxy on the way forbade it, or was busy or away.
 PROXY_FORBIDS = 407
-PROXY_AWAY = 599
-NOT_ASKED = (PROXY_FORBIDS, PROXY_AWAY)
+PROXY_UNREACHABLE = 599
+NOT_ASKED = (PROXY_FORBIDS, PROXY_UNREACHABLE)
 YCSB = "ycsb"
 LAB = "lab"
 CHECK = "consistency check"  # no component has a blank in its name

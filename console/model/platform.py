@@ -124,13 +124,13 @@ class PlatformError(Exception):
 
     Args:
         status: The HTTP code of its answer, or None if the error is not from the platform.
-        away: There was no answer at all, and a later call may succeed.
+        retryable: There was no answer at all, and a later call may succeed.
     """
 
-    def __init__(self, message: str, status: int | None = None, *, away: bool = False) -> None:
+    def __init__(self, message: str, status: int | None = None, *, retryable: bool = False) -> None:
         super().__init__(message)
         self.status = status
-        self.away = away
+        self.retryable = retryable
 
     @property
     def missing(self) -> bool:

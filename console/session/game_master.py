@@ -135,7 +135,7 @@ def _is_playable(entry: FaultEntry) -> bool:
 
 def _choose_selector(fault: Fault) -> str:
     """Return a random selector among the targets with a visible effect: clients do not notice a slow PD follower."""
-    if fault.takes_away:
+    if fault.removes_target:
         return RANDOM_SELECTOR
     if Role.STORE in fault.targets:
         return "n-1"

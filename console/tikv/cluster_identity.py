@@ -30,7 +30,7 @@ async def request_cluster_id(pd: PdClient) -> str:
     cluster_id = read_cluster_id(answer.body)
     is_number = cluster_id.isascii() and cluster_id.isdecimal() and len(cluster_id) <= len(str(MAX_CLUSTER_ID))
     if not is_number or int(cluster_id) > MAX_CLUSTER_ID:
-        raise PlatformError(f"PD does not tell the id of its cluster ({answer.failure})", away=not answer.decided)
+        raise PlatformError(f"PD does not tell the id of its cluster ({answer.failure})", retryable=not answer.decided)
     return cluster_id
 
 

@@ -298,7 +298,7 @@ class RawClient:
                     self._channels[store] = end.component, await open_channel(end, self._tls)
                 return self._channels[store]
         except OSError as error:
-            raise PlatformError(f"{place}: {describe_call_error(error)}", away=True) from error
+            raise PlatformError(f"{place}: {describe_call_error(error)}", retryable=True) from error
 
 
 def _is_id_refused(error: Exception) -> bool:

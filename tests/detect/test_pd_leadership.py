@@ -59,10 +59,10 @@ def test_a_change_after_a_failure_has_that_cause() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("away_s", "transfers"), [(40, 1), (200, 2)])
-def test_the_way_back_belongs_to_a_transfer(away_s: int, transfers: int) -> None:
+@pytest.mark.parametrize(("absence_s", "transfers"), [(40, 1), (200, 2)])
+def test_the_way_back_belongs_to_a_transfer(absence_s: int, transfers: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
-    end = run_terms(stream, pipeline, "1", away_s, int(run_terms(stream, pipeline, "0", 20)))
+    end = run_terms(stream, pipeline, "1", absence_s, int(run_terms(stream, pipeline, "0", 20)))
     run_terms(stream, pipeline, "0", 20, int(end))
     assert [j.diagnosis.fault for j in pipeline.diagnosed] == [FaultWord.LEADER_TRANSFER] * transfers
     assert pipeline.diagnosed[0].diagnosis.component == "pd0"

@@ -104,7 +104,7 @@ async def bed(engine_bed: RealBed, request: pytest.FixtureRequest) -> AsyncItera
     """The cluster, healed. Helpers that a test leaves behind are a warning, and do not fail the tests after it."""
     await engine_bed.heal()
     yield engine_bed
-    for left in await engine_bed.take_away_helpers():
+    for left in await engine_bed.remove_helpers():
         warnings.warn(f"{request.node.name} left {left}", stacklevel=1)
 
 

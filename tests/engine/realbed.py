@@ -192,7 +192,7 @@ class RealBed(Bed):
         await asyncio.gather(*(self._heal(s, there.get(s)) for s in SERVICES))
         await self.wait_until_well()
 
-    async def take_away_helpers(self) -> list[str]:
+    async def remove_helpers(self) -> list[str]:
         """Remove helpers that are left although nothing is injected, and describe each."""
         left = [await self.describe_helper(name) for name in await self.list_helpers()]
         if left:

@@ -246,7 +246,7 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
         if find_refusal(s) is not None or s.fault.one_by_one or s.fault.is_background:
             continue
         injected += [build_live_injection(t.service) for t in s.targets]
-        down |= {t.service for t in s.targets} if s.fault.takes_away else set()
+        down |= {t.service for t in s.targets} if s.fault.removes_target else set()
         carrying = {t.container_id for i in injected for t in i.targets}
         assert len(carrying) <= limit
         assert len(carrying) == len(injected), "nothing carries two faults"

@@ -155,7 +155,7 @@ async def test_a_gateway_is_named(front: LoginServer, answer: dict, said: str) -
     front.answer = lambda: web.Response(**answer)
     with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{said}") as failed:
         await front.open_api({}).ask("GET", "/version")
-    assert failed.value.away
+    assert failed.value.retryable
     assert not failed.value.missing  # a revert would take its object for gone
 
 

@@ -55,7 +55,7 @@ class WorldRawClient(RawClient):
         try:
             self._is_open(node)
         except ConnectionResetError as error:
-            raise PlatformError(f"{node.name}: connection refused", away=True) from error
+            raise PlatformError(f"{node.name}: connection refused", retryable=True) from error
         return node.name, node
 
     async def _exchange(self, channel: Any, method: str, request: Any) -> Any:

@@ -25,20 +25,22 @@ class SnapshotDetector(Detector):
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._away_at: dict[str | None, float] = {}  # by component: when it was last absent
+        self._unreachable_at: dict[str | None, float] = {}  # by component: when it was last absent
         self._last: dict[str, StoreMetrics] = {}  # by store: its scrape before
         self._applied: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
-        self._away_at.update((name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS)
+        self._unreachable_at.update(
+            (name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS
+        )
         for name, metrics in self._samples.take_scrapes(cluster):
             gain = _count_gain(self._last.get(name), metrics)
             self._last[name] = metrics
-            is_back = cluster.t - self._away_at.get(name, -math.inf) <= RETURN_S
+            is_back = cluster.t - self._unreachable_at.get(name, -math.inf) <= RETURN_S
             if gain > 0 and (is_back or name in self._applied):
                 self._applied[name] = self._applied.get(name, 0.0) + gain
-                onset = max(find_middle(metrics), self._away_at[name])
+                onset = max(find_middle(metrics), self._unreachable_at[name])
                 count = self._applied[name]
                 ledger.report(Symptom.SNAPSHOTS_NEEDED, name, onset, value=count, fault=FaultWord.LONG_ABSENCE)
             else:

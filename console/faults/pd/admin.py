@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from console.faults.lab import Lab
-from console.model.observation import PROXY_AWAY
+from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 
@@ -44,8 +44,8 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
         answer = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if answer.ok:
         return answer.body
-    is_away = answer.status in (0, PROXY_AWAY) or any(name in answer.text for name in _LEADERLESS_ERRORS)
-    raise PlatformError(f"PD: {method} {path}: {answer.failure}", answer.status or None, away=is_away)
+    is_unreachable = answer.status in (0, PROXY_UNREACHABLE) or any(name in answer.text for name in _LEADERLESS_ERRORS)
+    raise PlatformError(f"PD: {method} {path}: {answer.failure}", answer.status or None, retryable=is_unreachable)
 
 
 async def find_leader(lab: Lab) -> str:

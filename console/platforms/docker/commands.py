@@ -263,7 +263,7 @@ async def _build_image(host: str | None) -> int:
         await engine.read_version()
         await engine.build(str(folder), HELPER_IMAGE, lambda line: click.echo(clean_line(line, 300)))
     except EngineError as error:
-        raise CommandError(str(error), ExitCode.UNREACHABLE if error.away else ExitCode.NOT_RUN) from error
+        raise CommandError(str(error), ExitCode.UNREACHABLE if error.retryable else ExitCode.NOT_RUN) from error
     finally:
         await engine.close()
     click.echo(f"{HELPER_IMAGE} is on {engine.where.url}")

@@ -47,7 +47,7 @@ class DockerSource:
         self._directory = directory
         self._clock = clock
         self._emit = emit
-        self._away: set[str] = set()  # hosts whose engine does not answer, while others do
+        self._unreachable: set[str] = set()  # hosts whose engine does not answer, while others do
         self._watches = [
             _EngineWatch(engine, project, directory, clock, emit, probes, self) for engine in project.engines.values()
         ]
@@ -60,21 +60,21 @@ class DockerSource:
 
     def publish(self, host: str, containers: Sequence[InstanceFacts], report_ok: Callable[[], None]) -> None:
         """Pass on what a host's engine shows now, together with the containers of the other hosts."""
-        self._away.discard(host)
+        self._unreachable.discard(host)
         named = self._project.adopt(host, containers)
         self._directory.update(named)
         report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
         self._emit_containers(named)
 
-    def mark_away(self, host: str) -> None:
+    def mark_unreachable(self, host: str) -> None:
         """Show the containers of a host as unobservable, where there are others to show. They may well run."""
-        if len(self._watches) > 1 and host not in self._away:
-            self._away.add(host)
+        if len(self._watches) > 1 and host not in self._unreachable:
+            self._unreachable.add(host)
             self._emit_containers(list(self._directory.instances.values()))
 
     def _emit_containers(self, containers: Sequence[InstanceFacts]) -> None:
         rows = [{**build_row(c), "name": _qualify_name(c.name, c.host)} for c in containers]
-        rows = [{**r, "state": UNOBSERVABLE} if r.get("host") in self._away else r for r in rows]
+        rows = [{**r, "state": UNOBSERVABLE} if r.get("host") in self._unreachable else r for r in rows]
         self._emit(Observation(self._clock.now(), DOCKER, "containers", rows))
 
 
@@ -137,7 +137,7 @@ class _EngineWatch:
                 await self._list_instances(changed)
             except EngineError:
                 self._answered.clear()
-                self._source.mark_away(self._host)
+                self._source.mark_unreachable(self._host)
                 raise
             self._answered.set()
             try:

@@ -72,7 +72,7 @@ class KubePods:
         try:
             answer = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
         except PlatformError as error:
-            if error.away:
+            if error.retryable:
                 raise
             answer = {}
         labels = read_mapping(read_mapping(answer.get("metadata")).get("labels"))
@@ -84,7 +84,7 @@ class KubePods:
             try:
                 answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
             except PlatformError as error:
-                if error.away:
+                if error.retryable:
                     return {}
                 self._may_list_nodes = False
                 answer = {}

@@ -96,7 +96,7 @@ async def check_need(shell: Shell, need: str) -> Availability:
     try:
         await shell.run(f"{wanted.script} || exit 1", as_root=True)
     except PlatformError as error:
-        if error.away or isinstance(error, LoginError):
+        if error.retryable or isinstance(error, LoginError):
             raise
         cause = str(error).removeprefix(f"{shell.title}: ")
         reason = f"{shell.title} {wanted.missing}"

@@ -58,7 +58,7 @@ class Shell:
             async with asyncio.timeout(deadline_s):
                 code, output, errors = await self._execute(_AS_ROOT if as_root else "exec sh -s", _wrap(script))
         except TimeoutError:
-            raise PlatformError(f"{self.title} does not answer within {deadline_s:g} s", away=True) from None
+            raise PlatformError(f"{self.title} does not answer within {deadline_s:g} s", retryable=True) from None
         except OSError as error:
             raise PlatformError(f"{self.title}: {error}") from error
         if code:

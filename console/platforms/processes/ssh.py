@@ -95,7 +95,9 @@ class SshShell(Shell):
                     await self._log_in()
                 taken_s = time.monotonic() - began
             except TimeoutError:
-                raise PlatformError(f"{self.host} does not answer ssh within {FIRST_LOGIN_S} s", away=True) from None
+                raise PlatformError(
+                    f"{self.host} does not answer ssh within {FIRST_LOGIN_S} s", retryable=True
+                ) from None
             except OSError as error:
                 raise PlatformError(f"{self.host}: {error}") from error
             finally:
@@ -188,7 +190,7 @@ class SshShell(Shell):
         if mistake := _BAD_CONFIG_PATTERN.search(errors):
             return LoginError(clean_line(f"ssh refuses its own settings: {mistake[0]}", 300))
         error = super()._build_error(code, errors)
-        error.away = True
+        error.retryable = True
         return error
 
     async def close(self) -> None:

@@ -109,7 +109,9 @@ class Engine:
             async with asyncio.timeout(deadline), self._urgent if urgent else self._reading:
                 return await run_in_thread(f"engine-{what}", lambda: self._run_guarded(what, work, deadline))
         except TimeoutError as error:
-            raise EngineError(f"{self.where.label} did not answer within {deadline:g} s: {what}", away=True) from error
+            raise EngineError(
+                f"{self.where.label} did not answer within {deadline:g} s: {what}", retryable=True
+            ) from error
 
     def _run_guarded(self, what: str, work: Callable[[docker.APIClient], T], deadline: float) -> T:
         import requests
@@ -124,7 +126,7 @@ class Engine:
             text = str(error.explanation or error).strip()
             raise EngineError(f"{what}: {text}", error.status_code) from error
         except (docker.errors.DockerException, requests.RequestException, OSError) as error:
-            raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", away=True) from error
+            raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", retryable=True) from error
         except (ValueError, TypeError, LookupError, AttributeError) as error:
             raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
 
@@ -364,7 +366,7 @@ class Engine:
         try:
             await self._remove(container, with_volumes)
         except EngineError as error:
-            if not error.away or self._closed:
+            if not error.retryable or self._closed:
                 raise
             await self._remove(container, with_volumes)
 

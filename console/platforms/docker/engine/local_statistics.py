@@ -38,7 +38,7 @@ class LocalStatistics:
                 return None
             answer = dict(json_text.decode_json(content, caps.ENGINE_ANSWER))
         except (HttpError, TimeoutError) as error:
-            raise EngineError(f"{what}: {str(error) or 'no answer in time'}", away=True) from error
+            raise EngineError(f"{what}: {str(error) or 'no answer in time'}", retryable=True) from error
         except caps.ExcessError as error:
             raise EngineError(f"{what}: an answer of {error}") from error
         except (ValueError, TypeError) as error:

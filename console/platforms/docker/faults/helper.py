@@ -155,7 +155,7 @@ async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[st
         try:
             return await lab.engine.remove(name)
         except EngineError as error:  # the engine refuses while a container starts or ends ("device or resource busy")
-            if error.away or time.monotonic() > deadline:
+            if error.retryable or time.monotonic() > deadline:
                 raise
         await asyncio.sleep(0.2)
 

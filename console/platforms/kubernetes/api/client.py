@@ -94,7 +94,9 @@ class KubeApi:
         except TimeoutError as error:
             failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
             way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
-            raise PlatformError(f"the API server{way} {failure} {deadline_s:g} s: {what}", status, away=True) from error
+            raise PlatformError(
+                f"the API server{way} {failure} {deadline_s:g} s: {what}", status, retryable=True
+            ) from error
         except caps.ExcessError as error:
             raise PlatformError(f"{what}: {error}") from error
 
@@ -162,7 +164,7 @@ class KubeApi:
                     credentials = await log_in()
                 if credentials == refused:  # Only other credentials are worth a second request.
                     reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
-                    raise PlatformError(reason, UNAUTHORIZED_STATUS, away=True)
+                    raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
         except (aiohttp.ClientError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
@@ -179,10 +181,12 @@ class KubeApi:
         if answer.status == UNAUTHORIZED_STATUS:
             who = "a gateway" if may_be_foreign(answer) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
-            return PlatformError(f"{who} refuses {clean_line(credentials.origin)} ({reason})", answer.status, away=True)
+            return PlatformError(
+                f"{who} refuses {clean_line(credentials.origin)} ({reason})", answer.status, retryable=True
+            )
         if message is not None:
             return PlatformError(f"{what}: {message}", answer.status)
-        return PlatformError(describe_foreign_answer(self.access, answer, raw), away=True)
+        return PlatformError(describe_foreign_answer(self.access, answer, raw), retryable=True)
 
     def _read_answer(self, answer: aiohttp.ClientResponse, raw: bytes, what: str) -> Any:
         """Return the decoded body. Raises PlatformError with the server's own message for a refusal."""
@@ -197,7 +201,7 @@ class KubeApi:
             raise PlatformError(f"{what}: {message}", answer.status)
         elif answer.status == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
             raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", answer.status)
-        raise PlatformError(describe_foreign_answer(self.access, answer, raw), away=True)
+        raise PlatformError(describe_foreign_answer(self.access, answer, raw), retryable=True)
 
     @contextlib.asynccontextmanager
     async def connect(
@@ -236,7 +240,7 @@ class KubeApi:
     def _build_failure(self, error: Exception, credentials: Credentials) -> PlatformError:
         if isinstance(error.__cause__ or error, ssl.SSLError):
             self._login.note_refusal(credentials)  # a certificate may have been replaced in its file
-        return PlatformError(describe_connection_error(self.access, error), away=True)
+        return PlatformError(describe_connection_error(self.access, error), retryable=True)
 
     def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp

@@ -72,7 +72,7 @@ class KubeLogin:
             return self._present
         if self._renewal is None and self._failure is None and self._refused is not None:
             return self._refused  # the server's own refusal is the best message during the pause
-        raise PlatformError(str(self._failure or "the console waits for the kubeconfig's login"), away=True)
+        raise PlatformError(str(self._failure or "the console waits for the kubeconfig's login"), retryable=True)
 
     async def wait_for_credentials(self) -> Credentials:
         """Return credentials, after the renewal if there are no valid ones. Raises PlatformError."""

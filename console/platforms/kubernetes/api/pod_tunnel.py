@@ -130,7 +130,7 @@ class PodTunnel:
 
     def close(self) -> asyncio.Task[None]:
         """End the port-forward. Returns the task that is done when it has ended."""
-        self._set_end(PlatformError("the port-forward was closed", away=True))
+        self._set_end(PlatformError("the port-forward was closed", retryable=True))
         if not self._carrier.cancelling():
             self._carrier.cancel()
         return self._carrier
@@ -154,7 +154,7 @@ async def _receive_messages(
             return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
     if opened and socket.close_code == _CLOSED_BY_SERVER:
         return ConnectionResetError("the pod closed the connection")
-    return PlatformError(f"the port-forward to {host} was cut", away=True)
+    return PlatformError(f"the port-forward to {host} was cut", retryable=True)
 
 
 async def forward_connection(

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from console.boundary import caps
 from console.boundary.listener import close_listener
 from console.boundary.signed_request import is_foreign_user
-from console.model.observation import PROXY_AWAY, PROXY_FORBIDS
+from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
 
@@ -125,7 +125,7 @@ async def _handle_request(pass_on: PassOn, request: web.BaseRequest) -> web.Stre
     except PlatformError as error:
         if not request.writer.output_size:
             return web.Response(
-                status=PROXY_FORBIDS if error.status == FORBIDDEN_STATUS else PROXY_AWAY, text=str(error)
+                status=PROXY_FORBIDS if error.status == FORBIDDEN_STATUS else PROXY_UNREACHABLE, text=str(error)
             )
     except ConnectionError:
         pass  # whoever asks sees a connection that was reset, as from a process that has ended

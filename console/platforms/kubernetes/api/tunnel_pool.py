@@ -82,7 +82,7 @@ class TunnelPool:
                 self._begin_opening()
             is_over = waited_s >= patience_s or not (self._is_opening or self._busy)
             if is_over and not isinstance(self._failure, TimeoutError):
-                opening = PlatformError("the port-forward is being opened", away=True)
+                opening = PlatformError("the port-forward is being opened", retryable=True)
                 raise (self._failure or opening).with_traceback(None)
             await self._wait_for_change(SHARING_WAIT_S)
 
@@ -120,7 +120,7 @@ class TunnelPool:
             self._close_tunnel(tunnel)
             if isinstance(error, TimeoutError) and not tunnel.is_forwarded:
                 late = f"the API server opened no port-forward within {HANDSHAKE_DEADLINE_S:g} s"
-                raise PlatformError(late, away=True) from error
+                raise PlatformError(late, retryable=True) from error
             raise
         return tunnel
 
@@ -130,7 +130,7 @@ class TunnelPool:
             error = PlatformError(describe_tls_error(error))
         elif isinstance(error, PlatformError) and error.status in NO_POD_STATUSES and _NO_UPGRADE not in str(error):
             error = ConnectionResetError(str(error))
-        is_refused = isinstance(error, PlatformError) and not error.away
+        is_refused = isinstance(error, PlatformError) and not error.retryable
         self._failure = error
         self._paused_until = time.monotonic() + (REFUSED_PAUSE_S if is_refused else RETRY_PAUSE_S)
         return error

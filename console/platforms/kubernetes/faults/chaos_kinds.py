@@ -76,7 +76,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     def _is_limited(self, target: InstanceFacts) -> bool:
         """Return whether the operator would replace the target if the fault lasted too long."""
-        return target.role is Role.PD and self.spec.takes_away and not self.spec.momentary
+        return target.role is Role.PD and self.spec.removes_target and not self.spec.momentary
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         """Return the action with its parameters. Raises PlatformError if it is not possible here."""
@@ -311,7 +311,7 @@ class PodDiskFull(_DiskFault):
             signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
             about="A crash by a failed write; no file is written. " + _DATA_WARNING,
         ),
-        takes_away=True,
+        removes_target=True,
     )
 
     def build_action(self, spec: InjectionSpec) -> dict[str, Any]:

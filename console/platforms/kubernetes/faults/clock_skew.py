@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
-from console.model.observation import PROXY_AWAY
+from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
@@ -106,7 +106,7 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
         try:
             while True:
                 async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as answer:
-                    if answer.status_code != PROXY_AWAY:  # as while its tunnel is being opened
+                    if answer.status_code != PROXY_UNREACHABLE:  # as while its tunnel is being opened
                         return _parse_date(answer.status_code, answer.headers)
                 await asyncio.sleep(TICK_S)
         finally:
