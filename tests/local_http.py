@@ -34,9 +34,9 @@ class LocalRequest:
 class LocalHttp:
     """The behaviour of the server: it gives `answers` in turn, then `usual` for ever."""
 
-    def __init__(self, *answers: LocalAnswer | int, usual: LocalAnswer | None = None) -> None:
+    def __init__(self, *answers: LocalAnswer | int, baseline: LocalAnswer | None = None) -> None:
         self.answers = [LocalAnswer(a) if isinstance(a, int) else a for a in answers]
-        self.usual = usual or LocalAnswer()
+        self.baseline = baseline or LocalAnswer()
         self.asked: list[LocalRequest] = []
         self.ended = threading.Event()
         self._came = threading.Condition()
@@ -58,7 +58,7 @@ class LocalHttp:
         with self._came:
             self.asked.append(asked)
             self._came.notify_all()
-        return self.answers.pop(0) if self.answers else self.usual
+        return self.answers.pop(0) if self.answers else self.baseline
 
 
 @contextmanager

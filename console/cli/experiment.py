@@ -199,8 +199,8 @@ def _run_and_print(
         raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
     own_lab = request_own_lab(chosen_experiment, options, programs, version, in_docker=in_docker)
     # Nobody else uses a lab of its own, so there the file alone limits the targets.
-    usual_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
-    options.settings.safety.limit = limit or usual_limit
+    default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
+    options.settings.safety.limit = limit or default_limit
     if (required := options.settings.safety.ask_person) or not approve:
         chosen_experiment = chosen_experiment.add_approver(ask_for_approval([chosen_experiment], required=required))
     execute = _execute_runs if own_lab is None else partial(_execute_in_own_labs, own_lab)

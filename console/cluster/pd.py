@@ -195,8 +195,8 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     id_names = [f"store-{row['id']}" for row in rows]
     names = []
     for row, address, id_name in zip(rows, addresses, id_names, strict=True):
-        usual_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
-        names.append(id_name if row["id"] in superseded else usual_name)
+        default_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
+        names.append(id_name if row["id"] in superseded else default_name)
     return _replace_shared(_replace_shared(names, addresses), id_names)
 
 

@@ -260,17 +260,17 @@ def update_probe(probe: Probe, t: float, answer: HttpAnswer) -> Probe:
     else:
         since = max(start, probe.since)  # a slow request may have begun before the state that it ends
     first_miss = start if probe.down_since is None else probe.down_since
-    usual = probe.rtt_usual_ms
+    baseline = probe.baseline_rtt_ms
     rtt = answer.rtt_ms
     if ok and rtt is not None:
-        usual = rtt if usual is None else usual + (rtt - usual) * NEW_RTT_WEIGHT
+        baseline = rtt if baseline is None else baseline + (rtt - baseline) * NEW_RTT_WEIGHT
     return Probe(
         reach=answer.reach,
         since=since,
         at=t,
         last_ok=t if ok else probe.last_ok,
         rtt_ms=rtt if ok else probe.rtt_ms,
-        rtt_usual_ms=usual,
+        baseline_rtt_ms=baseline,
         detail="" if ok else answer.detail[:200],
         misses=0 if ok else probe.misses + 1,
         down_since=None if ok else first_miss,

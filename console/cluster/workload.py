@@ -8,7 +8,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
-from console.model.client_stats import MIN_USUAL_INTERVALS, RECENT_INTERVALS, USUAL_INTERVALS
+from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS, RECENT_INTERVALS
 from console.model.cluster import ClientComplaint, Cluster, Instance, Interval, Workload
 from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT
@@ -154,9 +154,9 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:
     """Return the usual operations a second before a moment, and the latest; None where either was not measured."""
-    before = [i.ops for i in load.intervals if i.t < since][-USUAL_INTERVALS:]
+    before = [i.ops for i in load.intervals if i.t < since][-BASELINE_INTERVALS:]
     after = [i.ops for i in load.intervals if i.t - i.seconds >= since][-RECENT_INTERVALS:]
-    return (median(before), median(after)) if len(before) >= MIN_USUAL_INTERVALS and after else None
+    return (median(before), median(after)) if len(before) >= MIN_BASELINE_INTERVALS and after else None
 
 
 def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Instance]) -> Workload:

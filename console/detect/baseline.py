@@ -35,7 +35,7 @@ class Baseline:
         self._past: deque[float] = deque(maxlen=tuning.window)
         self._recent: deque[tuple[float, float]] = deque(maxlen=tuning.run)  # time, value
         self._learned = 0
-        self.usual: float | None = None
+        self.expected: float | None = None
         self.is_unusual = False
         self.since = 0.0  # time of the first value of the present state, unusual or not
 
@@ -61,9 +61,9 @@ class Baseline:
 
     def deviates(self, value: float, factor: float = 1.0) -> bool:
         """Return whether a value is far from the usual one; `factor` multiplies the ratio that it takes."""
-        if self.usual is None or abs(value - self.usual) < self._tuning.least:
+        if self.expected is None or abs(value - self.expected) < self._tuning.least:
             return False
-        limit = self.usual * self._tuning.ratio * factor
+        limit = self.expected * self._tuning.ratio * factor
         return value > limit if self._tuning.ratio > 1 else value < limit
 
     def add_value(self, t: float, value: float, *, learn: bool = True) -> bool:
@@ -71,7 +71,7 @@ class Baseline:
         self._recent.append((t, value))
         if self.is_unusual and self._tuning.adapts and t - self.since > NEW_NORMAL_S:
             self._past.clear()
-            self.usual = None
+            self.expected = None
         ordinary = [at for at, earlier in self._recent if not self.deviates(earlier)]
         if self.is_unusual and 2 * len(ordinary) > len(self._recent):
             self.is_unusual = False
@@ -86,7 +86,7 @@ class Baseline:
     def _learn_value(self, value: float) -> None:
         self._past.append(value)
         self._learned += 1
-        is_due = self.usual is None or self._learned * REFRESHES_PER_WINDOW >= len(self._past)
+        is_due = self.expected is None or self._learned * REFRESHES_PER_WINDOW >= len(self._past)
         if is_due and len(self._past) >= self._tuning.warm_up:
-            self.usual = median(self._past)
+            self.expected = median(self._past)
             self._learned = 0

@@ -85,7 +85,7 @@ class Ledger:
         onset: float,
         *,
         value: float | None = None,
-        usual: float | None = None,
+        baseline: float | None = None,
         other: str = "",
         fault: FaultWord | None = None,
         signal: Signal | None = None,
@@ -116,19 +116,23 @@ class Ledger:
             seen = known.seen if self._t - known.seen <= MOMENT_S else self._t
             known = replace(known, onset=max(known.onset, min(onset, self._t)), seen=seen)
         if is_news or (value != known.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
-            finding = replace(known, alone=alone or known.alone, value=value, usual=usual, other=other, fault=fault)
+            finding = replace(
+                known, alone=alone or known.alone, value=value, baseline=baseline, other=other, fault=fault
+            )
             self.active[key] = self._note_change(finding)
             self._updated_at[key] = self._t
-            if value is not None and row.strength is not EvidenceStrength.FACT and value > (usual or 0.0):
+            if value is not None and row.strength is not EvidenceStrength.FACT and value > (baseline or 0.0):
                 self._highest[key] = max(value, self._highest.get(key, value))
 
     def report_series(self, symptom: Symptom, component: str | None, series: Baseline, *, alone: bool = True) -> None:
         """Report a finding while a series is unusual, and clear it afterwards."""
         if series.is_unusual:
             level = series.level
-            usual = series.usual
+            baseline = series.expected
             is_extreme = series.is_extreme
-            self.report(symptom, component, series.since, value=level, usual=usual, alone=alone, is_extreme=is_extreme)
+            self.report(
+                symptom, component, series.since, value=level, baseline=baseline, alone=alone, is_extreme=is_extreme
+            )
         else:
             self.clear(symptom, component, series.since)
 

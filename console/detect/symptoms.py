@@ -159,13 +159,13 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.EVICTED: _fact(Signal.PD, Kind.SETTING, "a scheduler of PD [moves|moved] all leaders away from {it}"),
     Symptom.HELD_AS_SLOW: _fact(Signal.PD, Kind.SETTING, "PD {other} {it} because it was slow"),
     Symptom.STORE_LIMITED: _fact(
-        Signal.PD, Kind.SETTING, "{its} store limit was cut from {usual} peers a minute to {value}"),
+        Signal.PD, Kind.SETTING, "{its} store limit was cut from {baseline} peers a minute to {value}"),
     Symptom.SCHEDULING_STOPPED: _fact(Signal.PD, Kind.SETTING, "PD's {other}"),
     Symptom.LEADERS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-leader-scheduler"),
     Symptom.REGIONS_SHUFFLED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] shuffle-region-scheduler"),
     Symptom.REGIONS_MERGED: _fact(Signal.PD, Kind.SETTING, "PD [runs|ran] random-merge-scheduler"),
     Symptom.UNPLACED: _fact(
-        Signal.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {usual} stores"),
+        Signal.PD, Kind.SETTING, "the rules [ask|asked] for {value} replicas of every region on {baseline} stores"),
     Symptom.SNAPSHOTS_NEEDED: _fact(
         Signal.METRICS, _NO_KIND, "{it} got whole copies (snapshots) of {value} of its regions"),
     Symptom.VIOLATION: _fact(Signal.CLIENT, _NO_KIND, "{other}"),
@@ -185,7 +185,7 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         Signal.TIMEOUT, _BY_ANSWERS, Kind.PATH, _WORK_KINDS, "{value} % of the requests to {it} [get|got] no answer"),
     Symptom.DELAYED: _sign(
         Signal.DELAY, _BY_ANSWERS, Kind.PATH, _WORK_KINDS,
-        "{it} [responds|responded] in {value} ms (normally {usual} ms)"),
+        "{it} [responds|responded] in {value} ms (normally {baseline} ms)"),
     Symptom.RESENDS: _sign(
         Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "packets to {it} [have|had] to be sent again"),
     Symptom.FAR: _sign(Signal.PATH, _BY_COUNT, Kind.PATH, Kind.OUTAGE, "a round trip to {it} [takes|took] {value} ms"),
@@ -198,10 +198,10 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.THROTTLED: _sign(
         Signal.ENGINE, _BY_COUNT, Kind.CPU, _NO_KIND, "{it} [is|was] throttled for {value} % of its working time"),
     Symptom.FEWER_CORES: _sign(
-        Signal.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {usual} cores to {value}"),
+        Signal.METRICS, _BY_GAUGE, Kind.CPU, _NO_KIND, "{its} CPU quota fell from {baseline} cores to {value}"),
     Symptom.DISK_WAITS: _sign(
         Signal.WAITS, _TWO_SCRAPES, Kind.DISK, _WORK_KINDS & ~Kind.PATH,
-        "a write to {its} log [takes|took] {value} ms (normally {usual} ms)"),
+        "a write to {its} log [takes|took] {value} ms (normally {baseline} ms)"),
     Symptom.DISK_HANGS: _sign(
         Signal.METRICS, _BY_STANDSTILL, Kind.DISK, _NO_KIND,
         "{it} [answers|answered], but [finishes|finished] no write"),
@@ -228,13 +228,13 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.CLIENT_DEADLINE: _complaint("[gets|got] no answer in time from {it}", EvidenceStrength.SPREAD),
     Symptom.SLOW: _spread(
         Signal.DELAY, _BY_TREND, Kind.PATH | Kind.CPU, _WORK_KINDS,
-        "{it} often [responds|responded] in {value} ms (normally {usual} ms)"),
+        "{it} often [responds|responded] in {value} ms (normally {baseline} ms)"),
     Symptom.CPU_WAITS: _spread(
         Signal.WAITS, _DRAWN_OUT, Kind.CPU, _WORK_KINDS | _RAFT_KINDS,
-        "{its} requests [wait|waited] {value} ms for a thread (normally {usual} ms)"),
+        "{its} requests [wait|waited] {value} ms for a thread (normally {baseline} ms)"),
     Symptom.COMMIT_WAITS: _spread(
         Signal.WAITS, _CATCHING_UP, Kind.PATH | Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
-        "{its} commits [take|took] {value} ms (normally {usual} ms)"),
+        "{its} commits [take|took] {value} ms (normally {baseline} ms)"),
     Symptom.SLOW_SCORE: _spread(
         Signal.SCORES, _BY_SAMPLE, Kind.DISK, _WORK_KINDS | _RAFT_KINDS,
         "{its} slow score [is|was] {value} (1 is healthy)"),
@@ -257,11 +257,11 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
         "{value} of {other} sampled regions [serve|served] no read, most of them led by {it}"),
     Symptom.READS_SLOW: _spread(
         Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND,
-        "a read from {it} [takes|took] {value} ms (normally {usual} ms)"),
+        "a read from {it} [takes|took] {value} ms (normally {baseline} ms)"),
     Symptom.FALLEN: _spread(
-        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {usual})"),
+        Signal.PACE, _AS_FELT, _HARM_KINDS, _NO_KIND, "throughput [is|was] {value} ops/s (normally {baseline})"),
     Symptom.CLIENT_SLOW: _spread(
-        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {usual} ms)"),
+        Signal.PACE, _BY_TREND, _HARM_KINDS, _NO_KIND, "an operation [takes|took] {value} ms (normally {baseline} ms)"),
 
     Symptom.HANGS: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "{it} [accepts|accepted] connections at its own address too"),
     Symptom.OUT_OF_REACH: _hint(Signal.TIMEOUT, _PROCESS_KINDS, "packets to {its} own address [are|were] lost"),
@@ -317,6 +317,6 @@ def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = Fals
     """
     name = finding.component
     it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
-    figures = {"value": format_figure(finding.value), "usual": format_figure(finding.usual)}
+    figures = {"value": format_figure(finding.value), "baseline": format_figure(finding.baseline)}
     template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].words)
     return template.format(it=it, its=its, container=instance, other=finding.other, **figures)

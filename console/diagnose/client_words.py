@@ -59,24 +59,24 @@ def _describe_read_stall(reads: ReadStats, *, is_open: bool) -> str:
 
 
 def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
-    usual = f"(normally {format_figure(waits.usual_ms)} ms)"
+    baseline_ops = f"(normally {format_figure(waits.baseline_ms)} ms)"
     if is_open and waits.is_slow(waits.latest_ms):
-        return f"{_OWN_READS} take {format_figure(waits.latest_ms)} ms {usual}."
+        return f"{_OWN_READS} take {format_figure(waits.latest_ms)} ms {baseline_ops}."
     if waits.is_slow(waits.worst_ms):
-        return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)} ms {usual}."
+        return f"{_OWN_READS} took up to {format_figure(waits.worst_ms)} ms {baseline_ops}."
     return f"{_OWN_READS} are served." if is_open else f"{_OWN_READS} did not stall."
 
 
 def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
     """Return a fall of the servers' counters, as the servers' figure; empty if they did not fall."""
-    if load is None or not load.usual:
+    if load is None or not load.baseline_ops:
         return ""
     rate = load.latest if is_open else load.lowest
-    if rate >= MIN_NORMAL_SHARE * load.usual:
+    if rate >= MIN_NORMAL_SHARE * load.baseline_ops:
         return ""
     counter, unit = ("TiDB's", "statements/s") if load.counted_by == "tidb" else ("The stores'", "requests/s")
     verb = "have fallen" if is_open else "fell"
-    return f"{counter} counters {verb} from {_format_rate(load.usual)} to {_format_rate(rate)} {unit}."
+    return f"{counter} counters {verb} from {_format_rate(load.baseline_ops)} to {_format_rate(rate)} {unit}."
 
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
@@ -84,16 +84,16 @@ def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     who = "The check's clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
-        if not load.usual:
+        if not load.baseline_ops:
             return f"{who} get nothing done."
         return f"{who} have been stalled for {_format_present_stall(load.stall)}."
-    if not load.usual:
+    if not load.baseline_ops:
         return f"{who} get {latest} ops/s." if is_open else ""
-    if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.usual:
-        return f"{who} {_describe_loss(load, load.usual, is_open=is_open)}."
+    if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
+        return f"{who} {_describe_loss(load, load.baseline_ops, is_open=is_open)}."
     waits = load.waits
     if is_open and waits.is_slow(waits.latest_ms):
-        delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.usual_ms)} ms)"
+        delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.baseline_ms)} ms)"
         return f"{who} get {latest} ops/s, but an operation takes {delay}."
     if waits.is_slow(waits.worst_ms):
         return f"{who} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
@@ -102,21 +102,21 @@ def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     return f"{who} keep their speed, at {latest} ops/s." if is_open else f"{who} kept their speed."
 
 
-def _describe_loss(load: LoadStats, usual: float, *, is_open: bool) -> str:
+def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> str:
     """Return the worst that the clients felt, and while the incident is open what they get now, as a predicate."""
-    of_usual = f"of their usual {_format_rate(usual)} ops/s"
+    of_baseline = f"of their usual {_format_rate(baseline_ops)} ops/s"
     lowest = _format_rate(load.lowest)
     latest = _format_rate(load.latest)
     stalled = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
     if not is_open:
-        return stalled or f"got {lowest} {of_usual} at worst"
+        return stalled or f"got {lowest} {of_baseline} at worst"
     worst = stalled or f"got {lowest} ops/s at worst"
-    if load.latest >= MIN_NORMAL_SHARE * usual:
-        state = "catching up" if MIN_NORMAL_SHARE * load.latest > usual else "back"
+    if load.latest >= MIN_NORMAL_SHARE * baseline_ops:
+        state = "catching up" if MIN_NORMAL_SHARE * load.latest > baseline_ops else "back"
         return f"{worst} and are {state} at {latest} ops/s"
     if not stalled and load.lowest >= MIN_NORMAL_SHARE * load.latest:
-        return f"get {latest} {of_usual}"
-    return f"{worst} and now get {latest} {of_usual}"
+        return f"get {latest} {of_baseline}"
+    return f"{worst} and now get {latest} {of_baseline}"
 
 
 def _format_stall(stall: Stall) -> str:

@@ -11,7 +11,7 @@ from console.detect.cause import SHORT_S
 from console.detect.detectors.instances import RESTART_S
 from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
-from console.model.client_stats import MIN_USUAL_INTERVALS
+from console.model.client_stats import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
 from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
@@ -157,13 +157,13 @@ def _add_signals(evidence: Evidence, cluster: Cluster, blind: bool) -> None:
     for signals, is_present in (
         ((Signal.ENGINE,), name in cluster.instances and not blind),
         ((Signal.PORT, Signal.TIMEOUT), is_probed),
-        ((Signal.DELAY,), not is_member and port.rtt_usual_ms is not None),
+        ((Signal.DELAY,), not is_member and port.baseline_rtt_ms is not None),
         ((Signal.PATH,), cluster.get_probe(name, "direct").path_ms is not None),
         ((Signal.METRICS, Signal.WAITS), has_metrics),
         ((Signal.PD, Signal.MEMBERS), bool(cluster.members)),
         ((Signal.HEARTBEATS,), bool(cluster.members) and store is not None),
         ((Signal.READS,), cluster.reads.find_present_round(cluster.t) is not None),
-        ((Signal.CLIENT,), len(cluster.workload.intervals) >= MIN_USUAL_INTERVALS),
+        ((Signal.CLIENT,), len(cluster.workload.intervals) >= MIN_BASELINE_INTERVALS),
     ):
         evidence.signals.update(signals if is_present else ())
     if not cluster.traits.shows_networks:

@@ -145,11 +145,13 @@ def diagnose(
     )
 
 
-def _evaluate_severity(best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, usual: str) -> str:
+def _evaluate_severity(
+    best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, baseline: str
+) -> str:
     """Return the severity by what clients and data suffer.
 
     Args:
-        usual: The severity of its kind of fault, which stands in where clients were not measured.
+        baseline: The severity of its kind of fault, which stands in where clients were not measured.
     """
     if _is_harmless(best, incident, cluster):
         return "info"
@@ -160,7 +162,7 @@ def _evaluate_severity(best: Hypothesis, incident: Incident, cluster: Cluster, s
         return "warning"
     may_yet_be_measured = cluster.t - incident.began < MOMENT_S and not incident.began_before_session
     is_unmeasured = stats.stalled_s is None and not may_yet_be_measured
-    return "warning" if usual == "critical" and not is_unmeasured else usual
+    return "warning" if baseline == "critical" and not is_unmeasured else baseline
 
 
 def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool:

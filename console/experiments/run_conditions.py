@@ -38,17 +38,17 @@ def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:
 
     After a stall go-ycsb runs flat out until it has caught up, which can look steady for a long time.
     """
-    usual = _find_usual_rate(load)
+    baseline = _find_baseline_rate(load)
     rates = [sample.ops for sample in samples if sample.ops is not None]
-    if not usual or not rates:
+    if not baseline or not rates:
         return None
     rate = median(rates[:EDGE_SAMPLES])
-    if rate <= MAX_RATE_RATIO * usual:
+    if rate <= MAX_RATE_RATIO * baseline:
         return None
-    return f"the client does {rate:,.0f} ops/s, and usually {usual:,.0f}"
+    return f"the client does {rate:,.0f} ops/s, and usually {baseline:,.0f}"
 
 
-def _find_usual_rate(load: Workload) -> float | None:
+def _find_baseline_rate(load: Workload) -> float | None:
     """Return the client's target. Where its first lines were not heard, the average of its run stands in."""
     if load.by_stores:
         return None

@@ -66,7 +66,7 @@ def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | No
     return operations / elapsed_s if elapsed_s > 0 else None
 
 
-def calculate_usual_rate(summaries: list[Summary]) -> float:
+def calculate_baseline_rate(summaries: list[Summary]) -> float:
     """Return the rate to which the client should return after a fault: its present one, or the average of its run if it
     is stuck or catching up."""
     if not summaries or summaries[-1].seconds <= 0:

@@ -36,8 +36,8 @@ from .load_generator import (
     MAX_STUCK_SHARE,
     MIN_STUCK_S,
     STOP_GRACE_S,
+    calculate_baseline_rate,
     calculate_rate,
-    calculate_usual_rate,
     read_summaries,
 )
 
@@ -289,7 +289,7 @@ class RollingRestart(Restart):
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ProcessUndo:
         row = await lab.pd_queries.find_store(target.service) or {}
-        rate = calculate_usual_rate(await read_summaries(lab))
+        rate = calculate_baseline_rate(await read_summaries(lab))
         return {**await super().plan(lab, target, spec), "leaders": row.get("leaders") or 0, "client_rate": rate}
 
     async def check_effect(self, lab: Lab, undo: ProcessUndo) -> str:

@@ -27,8 +27,8 @@ MIN_DELAY_MS = 2.0
 EDGE_INTERVALS = 2  # the stores are scraped in turn, so a sudden change shows over so many intervals
 MIN_STEADY_RATE = 10.0  # requests a second; fewer may leave an interval empty by chance
 MIN_STALL_S = 1.5  # a single empty interval is no stall
-USUAL_INTERVALS = 120
-MIN_USUAL_INTERVALS = 8
+BASELINE_INTERVALS = 120
+MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3  # a figure is taken over so many, because a single second may be chance
 
 
@@ -61,13 +61,13 @@ class Stall:
 class Waits:
     """The time that a request took, in milliseconds."""
 
-    usual_ms: float  # infinite if it is not known
+    baseline_ms: float  # infinite if it is not known
     worst_ms: float
     latest_ms: float
 
     def is_slow(self, ms: float) -> bool:
         """Return whether clients feel a request that takes so long."""
-        return ms > max(MIN_SLOWDOWN * self.usual_ms, self.usual_ms + MIN_DELAY_MS)
+        return ms > max(MIN_SLOWDOWN * self.baseline_ms, self.baseline_ms + MIN_DELAY_MS)
 
     def summarize(self) -> str:
         """Return the worst in a few words; empty if clients did not feel it."""
@@ -80,7 +80,7 @@ class LoadStats:
 
     counted_by: str  # as `Workload.counted_by`
     is_by_client: bool
-    usual: float | None  # None if too little was counted before
+    baseline_ops: float | None  # None if too little was counted before
     lowest: float
     latest: float
     stall: Stall
@@ -144,9 +144,9 @@ class ClientStats:
             return f"clients stalled about {format_duration(self.longer_stall_s)}{bound}"
         if reads is not None and reads.stall.has_happened:
             return f"own reads {reads.stall.summarize(bound)}"
-        if load is not None and load.is_by_client and load.usual and load.intervals >= RECENT_INTERVALS:
-            if load.lowest < MIN_NORMAL_SHARE * load.usual:
-                return f"clients slowed by {100 * (1 - load.lowest / load.usual):.0f} %"
+        if load is not None and load.is_by_client and load.baseline_ops and load.intervals >= RECENT_INTERVALS:
+            if load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
+                return f"clients slowed by {100 * (1 - load.lowest / load.baseline_ops):.0f} %"
             return f"clients {load.waits.summarize() or 'kept their speed'}"
         if reads is not None and reads.is_whole:
             return f"own reads {reads.waits.summarize() or 'did not stall'}"
@@ -180,20 +180,20 @@ def measure_present_stall(cluster: Cluster) -> float | None:
 
 
 def _build_load_stats(load: Workload, began: float, ended: float | None, now: float) -> LoadStats | None:
-    before = [i for i in load.intervals if i.t <= began][-USUAL_INTERVALS:]
+    before = [i for i in load.intervals if i.t <= began][-BASELINE_INTERVALS:]
     end = math.inf if ended is None else ended
     since = [i for i in load.intervals if began < i.t - i.seconds / 2 <= end + i.seconds]
     if not since or (ended is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
         return None
-    usual = median(i.ops for i in before) if len(before) >= MIN_USUAL_INTERVALS else None
+    baseline_ops = median(i.ops for i in before) if len(before) >= MIN_BASELINE_INTERVALS else None
     lowest = min(fmean(run) for run in _list_runs([i.ops for i in since]))
     return LoadStats(
         counted_by=load.counted_by,
         is_by_client=not load.by_stores,
-        usual=usual,
+        baseline_ops=baseline_ops,
         lowest=min(lowest, since[-1].ops),
         latest=since[-1].ops,
-        stall=measure_load_stall(since, usual or 0.0),
+        stall=measure_load_stall(since, baseline_ops or 0.0),
         waits=_measure_waits([i.mean_us / 1000 for i in before if i.mean_us], [(i.mean_us or 0) / 1000 for i in since]),
         intervals=len(since),
     )
@@ -207,14 +207,18 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
     stalled since `began`. The intervals at both edges count for the time that their missing requests would have taken.
     """
     intervals = cluster.workload.intervals
-    usual = median([interval.ops for interval in intervals if interval.t <= began][-USUAL_INTERVALS:] or [0.0])
-    if usual < MIN_STEADY_RATE:
+    baseline_ops = median(
+        [interval.ops for interval in intervals if interval.t <= began][-BASELINE_INTERVALS:] or [0.0]
+    )
+    if baseline_ops < MIN_STEADY_RATE:
         return 0.0
     longest_s = 0.0
-    for is_low, group in groupby(range(len(intervals)), key=lambda n: intervals[n].ops < MIN_RESUMED_SHARE * usual):
+    for is_low, group in groupby(
+        range(len(intervals)), key=lambda n: intervals[n].ops < MIN_RESUMED_SHARE * baseline_ops
+    ):
         places = list(group)
         low = intervals[places[0] : places[-1] + 1]
-        empty = [interval for interval in low if interval.ops <= MAX_STALLED_SHARE * usual]
+        empty = [interval for interval in low if interval.ops <= MAX_STALLED_SHARE * baseline_ops]
         if not is_low or not empty:
             continue
         if empty[-1].t <= began or empty[0].t - empty[0].seconds >= end:
@@ -225,22 +229,24 @@ def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float
         first_empty = next((interval for interval in empty if interval.scraped_at is not None), None)
         if first_empty is None or first_empty.scraped_at is None:
             continue
-        onset = first_empty.scraped_at - _sum_missing_s((i for i in (*before, *low) if i.t <= first_empty.t), usual)
+        onset = first_empty.scraped_at - _sum_missing_s(
+            (i for i in (*before, *low) if i.t <= first_empty.t), baseline_ops
+        )
         rounds = [result for result in cluster.reads.rounds if onset < result.t <= (*low, *after)[-1].t]
         stalled_until = [result.t - result.seconds / 2 for result in rounds if result.is_stall]  # their last attempts
         if after or max(stalled_until, default=began) > began:
             # A client that catches up hides the end of its stall in the counters, but the reads have seen that end.
-            counted_s = _sum_missing_s((*before, *low, *after), usual)
+            counted_s = _sum_missing_s((*before, *low, *after), baseline_ops)
             longest_s = max(longest_s, counted_s, max(stalled_until, default=onset) - onset)
     return longest_s
 
 
-def _sum_missing_s(intervals: Iterable[Interval], usual: float) -> float:
+def _sum_missing_s(intervals: Iterable[Interval], baseline_ops: float) -> float:
     """Return the time that the requests which these intervals lack would have taken at the usual rate."""
-    return sum(interval.seconds * max(0.0, 1 - interval.ops / usual) for interval in intervals)
+    return sum(interval.seconds * max(0.0, 1 - interval.ops / baseline_ops) for interval in intervals)
 
 
-def find_outages(intervals: Iterable[Interval], usual: float) -> list[list[Interval]]:
+def find_outages(intervals: Iterable[Interval], baseline_ops: float) -> list[list[Interval]]:
     """Return the intervals of each outage of a client with this usual rate.
 
     An outage begins with a gap, in which the client gets next to nothing done. While regions elect their leaders one
@@ -255,7 +261,7 @@ def find_outages(intervals: Iterable[Interval], usual: float) -> list[list[Inter
     work = math.inf  # since the last gap, in usual intervals
     for interval in intervals:
         is_open = work < RECENT_INTERVALS
-        if _is_gap(interval, usual):
+        if _is_gap(interval, baseline_ops):
             if is_open:
                 outages[-1] += [*since_gap, interval]
             else:
@@ -263,32 +269,32 @@ def find_outages(intervals: Iterable[Interval], usual: float) -> list[list[Inter
             since_gap = []
             work = 0.0
         elif is_open:
-            has_resumed = interval.ops >= MIN_RESUMED_SHARE * usual
-            was_low = bool(since_gap) and since_gap[-1].ops < MIN_RESUMED_SHARE * usual
+            has_resumed = interval.ops >= MIN_RESUMED_SHARE * baseline_ops
+            was_low = bool(since_gap) and since_gap[-1].ops < MIN_RESUMED_SHARE * baseline_ops
             if has_resumed and was_low and _sum_seconds(outages[-1]) > MIN_STALL_S:
                 outages[-1] += since_gap
                 since_gap = []
             since_gap.append(interval)
-            work += min(1.0, interval.ops / usual) if usual else 1.0
+            work += min(1.0, interval.ops / baseline_ops) if baseline_ops else 1.0
     return outages
 
 
-def _is_gap(interval: Interval, usual: float) -> bool:
-    return interval.ops <= MAX_STALLED_SHARE * usual
+def _is_gap(interval: Interval, baseline_ops: float) -> bool:
+    return interval.ops <= MAX_STALLED_SHARE * baseline_ops
 
 
 def _sum_seconds(intervals: Iterable[Interval]) -> float:
     return sum(interval.seconds for interval in intervals)
 
 
-def measure_load_stall(intervals: Sequence[Interval], usual: float) -> Stall:
+def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> Stall:
     """Return the stall of a client with this usual rate."""
-    outages = find_outages(intervals, usual)
+    outages = find_outages(intervals, baseline_ops)
     if not outages:
         return Stall()
     lengths = [_sum_seconds(outage) for outage in outages]
-    gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, usual)) if is_gap]
-    return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], usual) else 0.0, max(gaps))
+    gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, baseline_ops)) if is_gap]
+    return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0, max(gaps))
 
 
 def build_read_stats(rounds: Sequence[ReadRound], began: float, ended: float | None, now: float) -> ReadStats | None:
@@ -297,7 +303,7 @@ def build_read_stats(rounds: Sequence[ReadRound], began: float, ended: float | N
     since = [r for r in rounds if began < r.t <= end + r.seconds]
     if not since or (ended is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
         return None
-    before = [r for r in rounds if r.t <= began][-USUAL_INTERVALS:]
+    before = [r for r in rounds if r.t <= began][-BASELINE_INTERVALS:]
     # A stall has to outlast a round, so it cannot hide where only single rounds are missing.
     times = [began, *(r.t for r in since), end]
     longest_gap_s = max(later - earlier for earlier, later in pairwise(times))

@@ -47,7 +47,7 @@ class Finding:
     alone: bool = True
     cleared: float | None = None
     value: float | None = None  # the latest figure, or an exit code
-    usual: float | None = None  # the same figure before the symptom
+    baseline: float | None = None  # the same figure before the symptom
     other: str = ""  # further components that the text names
     fault: FaultWord | None = None  # the name that a fact gives its incident
     times: int = 1  # number of occurrences within its incident

@@ -9,11 +9,11 @@ from itertools import groupby
 from statistics import median
 
 from .client_stats import (
+    BASELINE_INTERVALS,
     MIN_NORMAL_SHARE,
     MIN_RESUMED_SHARE,
     MIN_STALL_S,
     RECENT_INTERVALS,
-    USUAL_INTERVALS,
     Stall,
     find_outages,
     find_read_outages,
@@ -42,7 +42,7 @@ class ThroughputSeries:
     """The throughput over time, by the best source on clients."""
 
     intervals: Sequence[Interval] = ()
-    usual: float | None = None  # None until enough was counted outside of incidents
+    baseline_ops: float | None = None  # None until enough was counted outside of incidents
     losses: tuple[Loss, ...] = ()
     present_loss: Loss | None = None  # the last of the losses, if it still goes on
     is_by_reads: bool = False  # the rate of an interval is then the percentage of regions that served the console
@@ -59,14 +59,14 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
         (i, any(began - i.seconds < i.t <= end + i.seconds for began, end in incident_periods)) for i in intervals
     ]
     losses = list[Loss]()
-    usual = None
+    baseline_ops = None
     for run in _split_into_runs(marked):
-        calm = [interval.ops for interval, is_in_incident in run if not is_in_incident][-USUAL_INTERVALS:]
-        usual = median(calm) if len(calm) >= RECENT_INTERVALS else None
+        calm = [interval.ops for interval, is_in_incident in run if not is_in_incident][-BASELINE_INTERVALS:]
+        baseline_ops = median(calm) if len(calm) >= RECENT_INTERVALS else None
         if not cluster.workload.by_stores:
-            losses += _find_losses(run, usual or 0.0)
+            losses += _find_losses(run, baseline_ops or 0.0)
     is_present = bool(losses) and losses[-1].ended == intervals[-1].t and _is_counting(cluster)
-    return ThroughputSeries(intervals, usual, tuple(losses), losses[-1] if is_present else None)
+    return ThroughputSeries(intervals, baseline_ops, tuple(losses), losses[-1] if is_present else None)
 
 
 MarkedInterval = tuple[Interval, bool]  # with whether it lies in an incident
@@ -85,21 +85,21 @@ def _split_into_runs(marked: Sequence[MarkedInterval]) -> list[list[MarkedInterv
     return runs
 
 
-def _find_losses(run: Sequence[MarkedInterval], usual: float) -> list[Loss]:
+def _find_losses(run: Sequence[MarkedInterval], baseline_ops: float) -> list[Loss]:
     """Return the losses of one run of a client. Without an incident only a deep fall counts: a rate may waver."""
     intervals = [interval for interval, _ in run]
-    times_in_outage = {interval.t for outage in find_outages(intervals, usual) for interval in outage}
+    times_in_outage = {interval.t for outage in find_outages(intervals, baseline_ops) for interval in outage}
 
     def is_low(place: int) -> bool:
         interval, is_in_incident = run[place]
         share = MIN_NORMAL_SHARE if is_in_incident else MIN_RESUMED_SHARE
-        return interval.ops <= share * usual or interval.t in times_in_outage
+        return interval.ops <= share * baseline_ops or interval.t in times_in_outage
 
     losses = list[Loss]()
     for places in (list(group) for low, group in groupby(range(len(run)), is_low) if low):
         first = intervals[places[0]]
         # The interval after the loss tells whether the client has resumed.
-        stall = measure_load_stall(intervals[places[0] : places[-1] + 2], usual)
+        stall = measure_load_stall(intervals[places[0] : places[-1] + 2], baseline_ops)
         losses.append(Loss(first.t - first.seconds, intervals[places[-1]].t, stall))
     return [loss for loss in losses if loss.ended - loss.began > MIN_STALL_S]
 

@@ -102,7 +102,7 @@ class RequestQueue:
 FULL_PACE_PROCESSES = 24  # so many processes at most are each asked as `PERIODS` says
 SLOW_ANSWER_MS = 50.0  # an answer from the same host or network takes a few milliseconds
 MIN_SLOWDOWN = 3.0  # a slow answer takes so many times the usual time of its process
-USUAL_ANSWERS = 40  # the usual time is averaged over so many answers
+BASELINE_ANSWERS = 40  # the usual time is averaged over so many answers
 QUEUED_ANSWER_S = 0.25  # answers that waited for a page of metrics arrive within this time after it
 CALM_AFTER_ANSWERS = 100  # expected answers in a row, from all processes together, after which there is no news
 
@@ -172,7 +172,9 @@ class Pace:
         self._unhealthy: set[str] = set()
         self._answers = 0
         self._expected = 0  # answers in a row that were as good or as bad as before
-        self._usual_ms: dict[str, tuple[float, int]] = {}  # moving average of each process's answers, and their number
+        self._baseline_ms: dict[
+            str, tuple[float, int]
+        ] = {}  # moving average of each process's answers, and their number
         self._turns = RequestQueue()
         self._operator_idle = False
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
@@ -228,10 +230,10 @@ class Pace:
         """Return whether an answer is slow, and slower than this process usually is: on a busy machine all are slow."""
         if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
             return False
-        usual, count = self._usual_ms.get(name, (rtt_ms, 0))
-        count = min(count + 1, USUAL_ANSWERS)  # a plain average at first, as the first answer of all is a slow one
-        self._usual_ms[name] = usual + (rtt_ms - usual) / count, count
-        return rtt_ms >= max(SLOW_ANSWER_MS, MIN_SLOWDOWN * usual)
+        baseline, count = self._baseline_ms.get(name, (rtt_ms, 0))
+        count = min(count + 1, BASELINE_ANSWERS)  # a plain average at first, as the first answer of all is a slow one
+        self._baseline_ms[name] = baseline + (rtt_ms - baseline) / count, count
+        return rtt_ms >= max(SLOW_ANSWER_MS, MIN_SLOWDOWN * baseline)
 
     def resume_full_pace(self) -> None:
         """Return to the full pace for a while, and wake everybody who waits for a turn: something has happened."""

@@ -74,7 +74,7 @@ def evaluate_record(
 class ClientImpact:
     """The effect on clients."""
 
-    usual_ops: float  # median operations/s of the minute before
+    baseline_ops: float  # median operations/s of the minute before
     lost: float  # operations missing against that rate until it was reached again
     lowest_ops: float  # during the incident
     reduced_s: float  # how long the rate was below nine tenths of the usual
@@ -83,7 +83,7 @@ class ClientImpact:
     @property
     def outage_s(self) -> float:
         """The duration of a complete outage with the same loss, in seconds."""
-        return self.lost / self.usual_ops if self.usual_ops else 0.0
+        return self.lost / self.baseline_ops if self.baseline_ops else 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,28 +184,28 @@ def measure_impact(intervals: Sequence[Interval], began: float, over: float | No
     before = [i.ops for i in intervals if began - BASELINE_S <= i.t <= began]
     if len(before) < 2 or not median(before):
         return None
-    usual = median(before)
+    baseline = median(before)
     lost = 0.0
     reduced = 0.0
     errors = 0
-    lowest = usual
+    lowest = baseline
     last = began
     for i in (i for i in intervals if i.t > began):
         silent = max(0.0, i.t - i.seconds - last)
         if silent > i.seconds / 2:
-            lost = lost + usual * silent
+            lost = lost + baseline * silent
             reduced = reduced + silent
             lowest = 0.0
         last = i.t
         seconds = min(i.seconds, i.t - began)
-        back = i.ops >= RECOVERED_SHARE * usual
+        back = i.ops >= RECOVERED_SHARE * baseline
         if back and over is not None and i.t >= over:
             break
         if not back:
-            lost = lost + (usual - i.ops) * seconds
+            lost = lost + (baseline - i.ops) * seconds
             reduced = reduced + seconds
             lowest = min(lowest, i.ops)
         errors += i.errors
         if over is not None and i.t > over + MAX_RECOVERY_S:
             break
-    return ClientImpact(usual, lost, lowest, reduced, errors)
+    return ClientImpact(baseline, lost, lowest, reduced, errors)

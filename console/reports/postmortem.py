@@ -116,11 +116,11 @@ def _build_impact(case: PostmortemCase) -> list[str]:
     if impact is None:
         return [*lines, "Not measured: no client's throughput was recorded around it.", ""]
     if impact.lost < 1 and not impact.errors:
-        return [*lines, f"No effect on clients: throughput held at {impact.usual_ops:,.0f} ops/s.", ""]
+        return [*lines, f"No effect on clients: throughput held at {impact.baseline_ops:,.0f} ops/s.", ""]
     share = 100 * impact.outage_s / BUDGET_S
     return [
         *lines,
-        f"- Operations lost: {impact.lost:,.0f}, at a usual rate of {impact.usual_ops:,.0f} ops/s",
+        f"- Operations lost: {impact.lost:,.0f}, at a usual rate of {impact.baseline_ops:,.0f} ops/s",
         f"- Lowest throughput: {impact.lowest_ops:,.0f} ops/s; below nine tenths of the usual for "
         f"{_format_duration(impact.reduced_s)}",
         f"- Failed operations: {impact.errors:,}",

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from statistics import fmean, median
 
 from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary, limit_to_average
-from console.model.client_stats import MIN_USUAL_INTERVALS, USUAL_INTERVALS
+from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.component_health import evaluate_components
@@ -81,9 +81,9 @@ def lacks_connection(cluster: Cluster) -> bool:
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     """Return whether all components are well and clients still do next to nothing since a fault that has ended."""
     intervals = cluster.workload.intervals
-    before = [i.ops for i in intervals if i.t < began][-USUAL_INTERVALS:]
+    before = [i.ops for i in intervals if i.t < began][-BASELINE_INTERVALS:]
     after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - EVALUATED_S)]
-    if len(before) < MIN_USUAL_INTERVALS or not after or median(before) <= 0:
+    if len(before) < MIN_BASELINE_INTERVALS or not after or median(before) <= 0:
         return False
     if not all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role)):
         return False

@@ -46,7 +46,7 @@ def describe_probe(probe: Probe | None, now: float) -> Span:
     if probe is None or probe.reach is Reach.UNKNOWN:
         return ("—", "dim")
     if probe.reach is Reach.OK:
-        slow = probe.rtt_ms and probe.rtt_usual_ms and probe.rtt_ms > max(50.0, 5 * probe.rtt_usual_ms)
+        slow = probe.rtt_ms and probe.baseline_rtt_ms and probe.rtt_ms > max(50.0, 5 * probe.baseline_rtt_ms)
         return (
             f"ok {format_milliseconds(probe.rtt_ms)}" if probe.rtt_ms is not None else "ok",
             "warn" if slow else "t",

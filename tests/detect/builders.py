@@ -15,7 +15,7 @@ MEMBERS = ("pd0", "pd1", "pd2")
 REFUSED_ANSWER = {"error": "ConnectError", "msg": "Connection refused", "rtt_ms": 0.3}
 SILENT_ANSWER = {"error": "ReadTimeout", "msg": "", "rtt_ms": 500.0}
 OK_ANSWER = {"status": 200, "body": "", "rtt_ms": 1.0}
-USUAL_OPS = 1000
+BASELINE_OPS = 1000
 
 
 class Stream:
@@ -27,7 +27,7 @@ class Stream:
         self.stopped_beats: dict[str, float] = {}
         self.clock_jump = (math.inf, 0.0)  # when PD's clock jumps, and how far
         self.leaders: dict[str, int] = {}
-        self.ops = USUAL_OPS
+        self.ops = BASELINE_OPS
         self.mean_us = 900
         self.capacity = "100GiB"
         self.scores: dict[str, int] = {}

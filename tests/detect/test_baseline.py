@@ -37,11 +37,11 @@ def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> No
     series, unusual = evaluate_values(FALL, draw_noise(seed, 60, level, 0.05) + draw_noise(seed, 20, level / 4, 0.05))
     assert unusual.index(True) == 60 + FALL.run - 1
     assert series.since == 60
-    assert series.usual == pytest.approx(level, rel=0.1), "the usual level is from before the fall"
+    assert series.expected == pytest.approx(level, rel=0.1), "the usual level is from before the fall"
     assert series.level == pytest.approx(level / 4, rel=0.15)
 
 
-def test_it_ends_with_the_first_of_the_usual_values() -> None:
+def test_it_ends_with_the_first_of_the_baseline_values() -> None:
     series, unusual = evaluate_values(FALL, [100] * 30 + [10] * 30 + [100] * 3)
     assert unusual[-3:] == [True, True, False]
     assert series.since == 60
@@ -51,9 +51,9 @@ def test_nothing_is_unusual_before_the_warm_up() -> None:
     assert not any(evaluate_values(RISE, [1, 1, 500])[1])
 
 
-@pytest.mark.parametrize(("usual", "then", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
-def test_a_value_needs_both_the_ratio_and_the_difference(usual: float, then: float, is_unusual: bool) -> None:
-    assert evaluate_values(RISE, [usual] * 10 + [then])[0].is_unusual is is_unusual
+@pytest.mark.parametrize(("expected", "then", "is_unusual"), [(1, 5, False), (1, 12, True), (100, 150, False)])
+def test_a_value_needs_both_the_ratio_and_the_difference(expected: float, then: float, is_unusual: bool) -> None:
+    assert evaluate_values(RISE, [expected] * 10 + [then])[0].is_unusual is is_unusual
 
 
 @pytest.mark.parametrize(("then", "is_extreme"), [(50, False), (100, True)])

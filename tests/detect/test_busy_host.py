@@ -13,7 +13,7 @@ from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom
 
-from .builders import MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, USUAL_OPS, Stream, build_event
+from .builders import BASELINE_OPS, MEMBERS, OK_ANSWER, REFUSED_ANSWER, SILENT_ANSWER, STORES, Stream, build_event
 
 CLOSED_ANSWER = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": 0.4}
 
@@ -250,6 +250,6 @@ def test_a_busy_host_may_halve_the_throughput_for_a_while(
     detection, stream = well
     detection.feed(Observation(40.0, "console", "host", {"pressure": pressure}))
     for step, share in enumerate((*shares, 1.0)):
-        stream.ops = int(share * USUAL_OPS)
+        stream.ops = int(share * BASELINE_OPS)
         feed_all(detection, stream.run(40 + 20 * step, 60 + 20 * step))
     assert [i.sure for i in detection.incidents] == [True] * sure

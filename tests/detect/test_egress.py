@@ -13,7 +13,7 @@ from console.model.vocabulary import Symptom
 
 from .builders import run_detector
 
-USUAL_RATES = (920e3, 767e3, 812e3, 665e3, 880e3, 790e3, 830e3)
+BASELINE_RATES = (920e3, 767e3, 812e3, 665e3, 880e3, 790e3, 830e3)
 
 
 def is_reported_capped(*rates: float) -> bool:
@@ -36,11 +36,11 @@ def is_reported_capped(*rates: float) -> bool:
     ids=["capped", "late", "steady", "idle"],
 )
 def test_a_cap_is_told_from_latency_by_what_is_sent(then: tuple[float, ...], capped: bool) -> None:
-    assert is_reported_capped(*USUAL_RATES, *then) is capped
+    assert is_reported_capped(*BASELINE_RATES, *then) is capped
 
 
 def test_it_is_over_when_more_is_sent_again() -> None:
-    assert not is_reported_capped(*USUAL_RATES, *(125e3,) * 6, *(2590e3, 830e3, 790e3, 800e3, 900e3))
+    assert not is_reported_capped(*BASELINE_RATES, *(125e3,) * 6, *(2590e3, 830e3, 790e3, 800e3, 900e3))
 
 
 @pytest.mark.parametrize(
@@ -57,8 +57,8 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
     then: tuple[float, ...], is_silent: bool, capped: bool
 ) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    for number, rate in enumerate((*USUAL_RATES, *then)):
-        if is_silent and number > len(USUAL_RATES):
+    for number, rate in enumerate((*BASELINE_RATES, *then)):
+        if is_silent and number > len(BASELINE_RATES):
             ledger.report(Symptom.SILENT, "tikv2", 54)
         container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=8.0 * number, tx_rate=rate))
         run_detector(detector, ledger, Cluster(t=8.0 * number, instances={"tikv2": container}))
@@ -68,7 +68,7 @@ def test_two_samples_of_a_slow_engine_show_the_cap_of_a_silent_store(
 @pytest.mark.parametrize(("leader", "capped"), [("pd0", True), ("pd1", False)])
 def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, capped: bool) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    for t, rate in enumerate((*USUAL_RATES, *(28e3,) * 8)):
+    for t, rate in enumerate((*BASELINE_RATES, *(28e3,) * 8)):
         container = Instance("lab-pd0-1", "pd0", Role.PD, stats=InstanceStats(at=float(t), tx_rate=rate))
         cluster = Cluster(t=float(t), instances={"pd0": container}, leader=leader if rate == 28e3 else "pd0")
         run_detector(detector, ledger, cluster)
@@ -82,7 +82,7 @@ def test_a_member_that_no_longer_leads_sends_less_without_a_cap(leader: str, cap
 )
 def test_the_finding_says_how_constant_the_rate_is(then: tuple[float, ...], words: str) -> None:
     detector, ledger = EgressDetector(), Ledger()
-    for t, rate in enumerate((*USUAL_RATES, *then)):
+    for t, rate in enumerate((*BASELINE_RATES, *then)):
         container = Instance("lab-tikv2-1", "tikv2", Role.STORE, stats=InstanceStats(at=float(t), tx_rate=rate))
         run_detector(detector, ledger, Cluster(t=float(t), instances={"tikv2": container}))
     assert words in ledger.take_changes()[-1].text

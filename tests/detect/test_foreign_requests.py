@@ -14,17 +14,17 @@ from console.model.vocabulary import Symptom
 from .builders import run_detector
 
 Scrape = tuple[int, tuple[int, ...]]  # operations a second of the client, and requests a second of each store
-USUAL: Scrape = 150, (145, 75, 0)
+BASELINE: Scrape = 150, (145, 75, 0)
 
 
-def find_load(*scrapes: Scrape, usual: Scrape = USUAL, outage: range = range(0)) -> str | None:
+def find_load(*scrapes: Scrape, baseline: Scrape = BASELINE, outage: range = range(0)) -> str | None:
     """Return the hot store after a quiet minute and these scrapes: "" for a general load, None for none.
 
     `outage`: the numbers of the scrapes during which tikv1 is paused.
     """
     detector, ledger = ForeignLoadDetector(), Ledger()
     intervals: list[Interval] = []
-    for number, (ops, requests) in enumerate((*(usual,) * 12, *scrapes), 1):
+    for number, (ops, requests) in enumerate((*(baseline,) * 12, *scrapes), 1):
         t = 5.0 * number
         intervals += [Interval(t - ago, 1.0, ops, ops, None, 0, None) for ago in (4, 3, 2, 1, 0)]
         stores = [Store(f"tikv{n}", metrics=StoreMetrics(t, {}, {"grpc_n": r}, 5.0)) for n, r in enumerate(requests)]
@@ -49,7 +49,7 @@ def find_load(*scrapes: Scrape, usual: Scrape = USUAL, outage: range = range(0))
         pytest.param([(600, (604, 311, 0))] * 3, None, id="the client catches up"),
         pytest.param([(5, (100, 60, 0))] * 3, None, id="a slow client repeats requests"),
         pytest.param([(150, (20, 76, 124))] * 3, None, id="leaders move"),
-        pytest.param([*[(150, (759, 83, 0))] * 2, USUAL, USUAL], None, id="ended"),
+        pytest.param([*[(150, (759, 83, 0))] * 2, BASELINE, BASELINE], None, id="ended"),
     ],
 )
 def test_only_requests_beyond_those_of_the_client_are_a_load(scrapes: list[Scrape], expected: str | None) -> None:
@@ -60,11 +60,11 @@ def test_only_requests_beyond_those_of_the_client_are_a_load(scrapes: list[Scrap
 def test_a_store_with_most_leaders_is_hot_only_if_the_others_get_no_more(
     requests: tuple[int, ...], expected: str
 ) -> None:
-    assert find_load(*[(120, requests)] * 2, usual=(120, (150, 35, 0))) == expected
+    assert find_load(*[(120, requests)] * 2, baseline=(120, (150, 35, 0))) == expected
 
 
 def test_a_store_that_always_serves_everything_is_not_hot() -> None:
-    assert find_load(*[(150, (900, 0, 0))] * 2, usual=(150, (220, 0, 0))) == ""
+    assert find_load(*[(150, (900, 0, 0))] * 2, baseline=(150, (220, 0, 0))) == ""
 
 
 def test_a_store_that_got_all_leaders_in_an_outage_is_not_hot() -> None:

@@ -13,14 +13,14 @@ from console.model.vocabulary import Symptom
 from .builders import run_detector
 
 STORE_NAMES = ("tikv0", "tikv1", "tikv2")
-USUAL_MS = 4.0
+BASELINE_MS = 4.0
 
 
 def scrape_appends(t: float, slow: Mapping[str, float], *, count: float = 70.0, pressure: float = 0.0) -> Cluster:
     """Return a scrape in which appending takes 4 ms, or what `slow` says in ms. `count`: appends a second."""
     stores = {}
     for name in STORE_NAMES:
-        rates = {"append_n": count, "append_s": count * slow.get(name, USUAL_MS) / 1000}
+        rates = {"append_n": count, "append_s": count * slow.get(name, BASELINE_MS) / 1000}
         stores[name] = Store(name, metrics=StoreMetrics(t, {}, rates))
     return Cluster(t=t, stores=stores, observer=Observer(pressure=pressure))
 

@@ -24,7 +24,7 @@ def observe_minute(
     *,
     pressure: float = 95.0,
     is_cut: bool = False,
-    usual_ms: float = 1.0,
+    baseline_ms: float = 1.0,
     is_heard: bool = False,
     cpu_share: float | None = None,
 ) -> Detection:
@@ -33,7 +33,7 @@ def observe_minute(
     detection, stream, cpu_ns = Detection(), Stream(), 0
     for t in range(60):
         missed = t >= 20 and is_silent(t)
-        answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": usual_ms}
+        answer = stream.broken["tikv1", "status"] = SILENT_ANSWER if missed else {**OK_ANSWER, "rtt_ms": baseline_ms}
         detection.feed(Observation(t, "console", "host", {"pressure": pressure}))
         detection.feed(Observation(t, "tikv1", "direct", LOST_ATTEMPT if missed and is_cut else answer))
         if not missed:
@@ -83,9 +83,9 @@ def test_a_store_that_works_may_take_long_for_its_metrics(
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("usual_ms", [1.0, 300.0])
-def test_a_flapping_link_is_seen_however_slow_the_usual_answers_are(usual_ms: float) -> None:
-    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, usual_ms=usual_ms))
+@pytest.mark.parametrize("baseline_ms", [1.0, 300.0])
+def test_a_flapping_link_is_seen_however_slow_the_baseline_answers_are(baseline_ms: float) -> None:
+    assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 10 < 5, is_cut=True, baseline_ms=baseline_ms))
 
 
 @pytest.mark.thorough

@@ -54,7 +54,7 @@ def test_the_first_score_of_a_session_may_be_old() -> None:
     assert evaluate_scores(report_scores(0, 1, 97, 1), report_scores(10, 1, 94, 1)) is None
 
 
-def test_a_store_that_appends_as_usual_has_a_healthy_disk() -> None:
+def test_a_store_that_appends_as_baseline_has_a_healthy_disk() -> None:
     assert (
         evaluate_scores(*(report_scores(10.0 * n, 1, score, 1, appends=70) for n, score in enumerate((1, 8, 64))))
         is None

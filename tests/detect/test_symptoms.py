@@ -22,5 +22,5 @@ def test_a_detector_runs_after_those_that_it_reads() -> None:
 @pytest.mark.parametrize("symptom", Symptom)
 @pytest.mark.parametrize("is_past", [False, True])
 def test_the_words_of_a_symptom_are_one_plain_clause(symptom: Symptom, is_past: bool) -> None:
-    finding = Finding(Vantage.PROBE, symptom, "tikv1", 0, 0, "", value=58.3, usual=1.66, other="tikv2")
+    finding = Finding(Vantage.PROBE, symptom, "tikv1", 0, 0, "", value=58.3, baseline=1.66, other="tikv2")
     assert not set(describe_finding(finding, is_past=is_past)) & set("[]{}|:;")

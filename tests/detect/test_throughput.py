@@ -7,7 +7,7 @@ import pytest
 from console.detect import Detection
 from console.model.vocabulary import Symptom
 
-from .builders import USUAL_OPS, Stream
+from .builders import BASELINE_OPS, Stream
 
 
 def open_beside_hanging_client(seconds: float) -> tuple[Detection, Stream]:
@@ -40,7 +40,7 @@ def test_it_is_over_when_the_client_works_as_before() -> None:
 def test_a_client_that_asks_for_less_ends_the_incident() -> None:
     """After an outage a client with a target catches up, and that rate must not count as usual for ten minutes."""
     detection, stream = Detection(), Stream()
-    for ops, start, end in ((3 * USUAL_OPS, 0, 60), (USUAL_OPS, 60, 160)):
+    for ops, start, end in ((3 * BASELINE_OPS, 0, 60), (BASELINE_OPS, 60, 160)):
         stream.ops = ops
         for obs in stream.run(start, end):
             detection.feed(obs)
@@ -52,8 +52,8 @@ def test_a_client_that_asks_for_less_ends_the_incident() -> None:
 @pytest.mark.thorough
 def test_a_client_that_has_caught_up_with_its_target_is_no_incident() -> None:
     detection, stream = Detection(), Stream()
-    stream.count = 20 * USUAL_OPS  # in the 100 s before the session, so that it is 80 s behind
-    for ops, start, end in ((3 * USUAL_OPS, 0, 40), (USUAL_OPS, 40, 140)):
+    stream.count = 20 * BASELINE_OPS  # in the 100 s before the session, so that it is 80 s behind
+    for ops, start, end in ((3 * BASELINE_OPS, 0, 40), (BASELINE_OPS, 40, 140)):
         stream.ops = ops
         for obs in stream.run(start, end):
             detection.feed(obs)

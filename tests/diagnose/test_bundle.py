@@ -18,11 +18,11 @@ def build_cluster(t: float, probe: Probe) -> Cluster:
     return Cluster(t, stores={"tikv1": Store("tikv1"), "tikv2": Store("tikv2")}, probes={"tikv2": {"status": probe}})
 
 
-def test_the_usual_time_is_from_before_the_incident() -> None:
+def test_the_baseline_time_is_from_before_the_incident() -> None:
     calm = CalmHistory()
     for t in range(90, 130):
         calm.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
-    now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, rtt_usual_ms=88.7))
+    now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, baseline_rtt_ms=88.7))
     assert "tikv2 status port: ok in 90.0 ms (usual 4.0)\n" in build_bundle(INCIDENT, now, calm=calm).text
     assert "tikv2 status port: ok in 90.0 ms\n" in build_bundle(INCIDENT, now).text
 

@@ -198,8 +198,8 @@ async def test_a_cluster_that_stays_ill_is_rejected_with_its_diagnosis() -> None
 
 async def test_a_fresh_lab_is_no_recovery() -> None:
     """It has no load, and nothing of the cluster that the fault has met."""
-    usual = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
-    destructive = dataclasses.replace(usual, method=(dataclasses.replace(usual.method[0], kind="lying-disk"),))
+    baseline = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
+    destructive = dataclasses.replace(baseline, method=(dataclasses.replace(baseline.method[0], kind="lying-disk"),))
     run = await run_experiment(FakeWorld(sick_after=True), destructive)
     assert (run.status, run.steady_after, run.recovery_s) == (Status.CONFIRMED, None, None), run.why
     assert "steady state" not in run.why

@@ -1,6 +1,6 @@
 """Test the client's throughput between two summaries of its log."""
 
-from console.faults.load_generator import Summary, calculate_rate, calculate_usual_rate
+from console.faults.load_generator import Summary, calculate_baseline_rate, calculate_rate
 
 
 def test_the_rate_is_that_of_the_time_asked_for() -> None:
@@ -12,6 +12,6 @@ def test_the_rate_is_that_of_the_time_asked_for() -> None:
 
 
 def test_a_client_that_is_stuck_or_catching_up_should_return_to_its_average() -> None:
-    rates = [calculate_usual_rate([Summary(99.0, 10_000 - now), Summary(100.0, 10_000)]) for now in (0, 70, 300)]
+    rates = [calculate_baseline_rate([Summary(99.0, 10_000 - now), Summary(100.0, 10_000)]) for now in (0, 70, 300)]
     assert rates == [100, 70, 100]
-    assert calculate_usual_rate([]) == 0
+    assert calculate_baseline_rate([]) == 0

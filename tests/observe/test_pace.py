@@ -75,7 +75,7 @@ def test_a_failure_that_is_no_news_any_more_costs_half_the_polls() -> None:
     assert pace.tempo is Tempo.FULL
 
 
-def test_answers_that_are_always_slow_are_usual_on_a_busy_machine() -> None:
+def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})

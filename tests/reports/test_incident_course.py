@@ -39,7 +39,7 @@ def build_intervals(*ops: float, seconds: float = 1.0, errors: int = 0) -> list[
 def test_operations_lost(ops: Sequence[float], over: float | None, lost: float, felt: float, lowest: float) -> None:
     found = measure_impact(build_intervals(*ops), 10.0, over)
     assert found is not None
-    assert (found.lost, found.reduced_s, found.lowest_ops, found.usual_ops) == (lost, felt, lowest, 100)
+    assert (found.lost, found.reduced_s, found.lowest_ops, found.baseline_ops) == (lost, felt, lowest, 100)
     assert found.outage_s == lost / 100
 
 

@@ -30,7 +30,7 @@ async def test_nothing_is_configured_and_that_is_no_error(tmp_path: Path, monkey
 
 @pytest.mark.thorough
 async def test_what_is_named_is_asked(tmp_path: Path) -> None:
-    wants_a_name, broken = LocalHttp(usual=LocalAnswer(401)), LocalHttp(usual=LocalAnswer(502))
+    wants_a_name, broken = LocalHttp(baseline=LocalAnswer(401)), LocalHttp(baseline=LocalAnswer(502))
     with serve_http(wants_a_name) as up, serve_http(broken) as down, socket.create_server(("127.0.0.1", 0)) as post:
         mail = f"mailto://127.0.0.1:{post.getsockname()[1]}?from=a@example.org&to=b@example.org&mode=insecure"
         settings = Settings(
@@ -65,7 +65,7 @@ async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest
 
 @pytest.mark.thorough
 async def test_a_pager_at_another_address_is_asked_there(tmp_path: Path) -> None:
-    with serve_http(LocalHttp(usual=LocalAnswer(405))) as url:
+    with serve_http(LocalHttp(baseline=LocalAnswer(405))) as url:
         found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
     assert found["PagerDuty"].standing is ServiceState.UP
     assert "127.0.0.1" in found["PagerDuty"].detail

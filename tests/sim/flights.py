@@ -76,10 +76,10 @@ class _Reader:
             self._note_complaint(text, t)
 
     def _note_rate(self, t: float, ops: float) -> None:
-        usual = sorted(r for _, r in self.rates[:14])[len(self.rates[:14]) // 2]
-        if self.phase == "in:" and t - self.t0 > 0.3 and ops < 0.02 * usual:
+        baseline = sorted(r for _, r in self.rates[:14])[len(self.rates[:14]) // 2]
+        if self.phase == "in:" and t - self.t0 > 0.3 and ops < 0.02 * baseline:
             self.note("workload at zero", t)
-        if self.phase == "back:" and ops > 0.4 * usual:
+        if self.phase == "back:" and ops > 0.4 * baseline:
             self.note("workload back", t)
 
     def _note_complaint(self, text: str, t: float) -> None:
@@ -248,17 +248,17 @@ class SimFlight:
     def _read_log(self) -> None:
         ops = _list_ops(self.world)
         before = sorted(n for t, n in ops if t < self.marks["in:"])
-        usual = before[len(before) // 2]
+        baseline = before[len(before) // 2]
         seen_zero = False
         for t, n in ops:
             self.phase = "back:" if t >= self.marks["back:"] else "in:"
             self.t0 = self.marks[self.phase]
             if t < self.marks["in:"] + 0.3:
                 continue
-            if self.phase == "in:" and n < 0.02 * usual:
+            if self.phase == "in:" and n < 0.02 * baseline:
                 seen_zero = True
                 self.note("workload at zero", t)
-            if seen_zero and n > 0.4 * usual:
+            if seen_zero and n > 0.4 * baseline:
                 self.note("workload back", t)
         for line in self.world.load.container.log:
             t = line.at_ns / 1e9 - self.world.spec.epoch

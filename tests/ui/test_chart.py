@@ -51,7 +51,7 @@ def test_a_catch_up_is_cut_off_at_the_top() -> None:
     assert area[0] == "  3k ┤" + "█" * 70 + "░" * 20 + "↑catch-up↑"
 
 
-def test_a_long_fault_does_not_become_the_usual_rate() -> None:
+def test_a_long_fault_does_not_become_the_baseline_rate() -> None:
     incident = Incident("i1", 30.0, 31.0, ())
     _, *area, _ = draw_rows([3_000.0] * 30 + [1_500.0] * 300, incidents=(incident,))
     assert area[0].startswith("  3k ┤░░░")
@@ -62,7 +62,7 @@ def test_a_rate_that_wavers_without_an_incident_is_no_loss() -> None:
     assert "░" not in "".join(draw_rows([3_000.0] * 30 + [1_800.0] * 5 + [3_000.0] * 5))
 
 
-def test_a_new_load_has_its_own_usual_rate() -> None:
+def test_a_new_load_has_its_own_baseline_rate() -> None:
     intervals = (*build_intervals([3_000.0] * 60), *build_intervals([200.0] * 10, start=80))
     _, *area, axis = (get_plain_text(row) for row in draw_lines(intervals))
     assert area[0].startswith(" 200 ┤")

@@ -65,12 +65,12 @@ class ThroughputDetector(_IntervalDetector):
         alone = not load.by_stores
         # The client's own total tells what it did before the session.
         average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
-        usual = series.usual or average
-        low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * usual, reversed(load.intervals)))
-        stalled = sum(i.ops <= MAX_STALLED_SHARE * usual for i in low)
+        baseline = series.expected or average
+        low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * baseline, reversed(load.intervals)))
+        stalled = sum(i.ops <= MAX_STALLED_SHARE * baseline for i in low)
         if stalled:
             who = "the clients" if alone else "the servers"
-            onset = _estimate_onset(low[-1], usual)
+            onset = _estimate_onset(low[-1], baseline)
             ledger.report(Symptom.STALLED, None, onset, other=who, alone=alone and stalled > 1)
         elif not low:
             ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
@@ -79,7 +79,7 @@ class ThroughputDetector(_IntervalDetector):
         if series.is_unusual and is_at_average:
             ledger.clear(Symptom.FALLEN, None, now.t)
             self._series = Baseline(self.tuning)
-        elif not stalled and (not series.is_unusual or series.level > MAX_STALLED_SHARE * usual):
+        elif not stalled and (not series.is_unusual or series.level > MAX_STALLED_SHARE * baseline):
             ledger.report_series(Symptom.FALLEN, None, series, alone=alone)
 
 
@@ -102,9 +102,9 @@ def is_load_off(cluster: Cluster) -> bool:
     )
 
 
-def _estimate_onset(first: Interval, usual: float) -> float:
+def _estimate_onset(first: Interval, baseline: float) -> float:
     """Return when the throughput broke off within the first low interval, assuming the usual rate until then."""
-    return max(0.0, first.t - first.seconds + min(first.seconds, first.count / usual))
+    return max(0.0, first.t - first.seconds + min(first.seconds, first.count / baseline))
 
 
 def find_newer_intervals(load: Workload, t: float) -> list[Interval]:

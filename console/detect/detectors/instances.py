@@ -244,7 +244,7 @@ class LimitDetector(Detector):
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._usual: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
+        self._baseline: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
         self._evaluated: dict[str, Mapping[str, int]] = {}
         self._stats: dict[str, deque[InstanceStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
 
@@ -279,11 +279,11 @@ class LimitDetector(Detector):
                 known and cluster.t - known.onset > NEW_NORMAL_S and not ledger.find(Symptom.THROTTLED, c.service)
             )
             is_raised = known is not None and limit > (known.value or limit)
-            if limit < self._usual.get(key, limit) and not is_borne and not is_raised:
+            if limit < self._baseline.get(key, limit) and not is_borne and not is_raised:
                 other = f"{format_figure(limit)} {'core' if limit == 1 else 'cores'}"
                 ledger.report(symptom, c.service, t, value=limit, other=other, fault=fault)
             else:
-                self._usual[key] = limit
+                self._baseline[key] = limit
                 ledger.clear(symptom, c.service, t)
 
     def _evaluate_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:

@@ -50,7 +50,7 @@ class _Meter:
         self.signal = signal
         self.evaluated_at = -1.0
         self._ratios = Baseline(tuning)
-        self._usual: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
+        self._baseline: deque[_Round] = deque(maxlen=SHARE_ROUNDS)
         self._votes: Counter[str] = Counter()  # the rounds of an excess by their hot store; "" for none
 
     def evaluate_round(self, now: _Round, ledger: Ledger) -> None:
@@ -58,21 +58,21 @@ class _Meter:
         ratios = self._ratios
         if ledger.noise.is_void(self.signal) and not ratios.is_unusual:
             return
-        usual_total = median(r.total for r in self._usual) if self._usual else 0.0
+        baseline_total = median(r.total for r in self._baseline) if self._baseline else 0.0
         has_grown = now.total >= max(
-            usual_total * (1 if ratios.is_unusual else MIN_TOTAL_GROWTH), usual_total + MIN_INCREASE
+            baseline_total * (1 if ratios.is_unusual else MIN_TOTAL_GROWTH), baseline_total + MIN_INCREASE
         )
         ratio = now.total / max(now.own, 1.0)
-        ratio = ratio if has_grown or not ratios.deviates(ratio) else ratios.usual or ratio
+        ratio = ratio if has_grown or not ratios.deviates(ratio) else ratios.expected or ratio
         if not ratios.add_value(now.t, ratio):
             ledger.clear(Symptom.FOREIGN_LOAD, None, ratios.since, self.signal)
-        elif ratios.usual:
-            growth = ratios.level / ratios.usual
+        elif ratios.expected:
+            growth = ratios.level / ratios.expected
             ledger.report(Symptom.FOREIGN_LOAD, None, ratios.since, value=growth, signal=self.signal)
         if ratios.deviates(ratio):
             self._votes[self._find_hot_store(now)] += 1
         elif not ratios.is_unusual and now.total:
-            self._usual.append(now)
+            self._baseline.append(now)
             self._votes.clear()
 
     def report_spread(self, ledger: Ledger) -> None:
@@ -89,13 +89,13 @@ class _Meter:
             ledger.report(Symptom.ALL_BUSY, None, excess.onset)
 
     def _find_shares(self) -> dict[str, float]:
-        names = self._usual[-1].served if self._usual else ()
-        return {n: median(r.served.get(n, 0.0) / r.total for r in self._usual) for n in names}
+        names = self._baseline[-1].served if self._baseline else ()
+        return {n: median(r.served.get(n, 0.0) / r.total for r in self._baseline) for n in names}
 
     def _find_hot_store(self, now: _Round) -> str:
         """Return the store that gets nearly all additional load, far beyond its usual share; else ""."""
         shares = self._find_shares()
-        own = now.own * median(r.total / max(r.own, 1.0) for r in self._usual) if shares else 0.0
+        own = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline) if shares else 0.0
         added = {name: max(0.0, rate - shares.get(name, 0.0) * own) for name, rate in now.served.items()}
         first = max(added, key=added.__getitem__)
         total = sum(added.values())
@@ -199,7 +199,7 @@ class CarrierDetector(Detector):
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)
             self._learn_shares(cluster)
             return
-        sent = {name: series.usual for name, series in self._sent.items() if series.usual is not None}
+        sent = {name: series.expected for name, series in self._sent.items() if series.expected is not None}
         is_sampled = len(sent) == len(cluster.stores)
         shares = sent if is_sampled else self._leaders
         whole = sum(shares.values())

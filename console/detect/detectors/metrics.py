@@ -67,11 +67,11 @@ class MetricsDetector(Detector):
                 ledger.clear(symptom, name, t)
             return
         common = min(self._list_slowdowns(symptom, m.at), default=1.0)
-        self._slowdowns[symptom][name] = m.at, ms / (series.usual or ms) if series.add_value(t, ms) else 1.0
+        self._slowdowns[symptom][name] = m.at, ms / (series.expected or ms) if series.add_value(t, ms) else 1.0
         factor = common * (1 if m.rates[f"{measure}_n"] >= MIN_COUNTED else FEW_FACTOR)
         if series.deviates(ms, factor):
             is_extreme = series.deviates(ms, common * WAIT_TUNING.ratio)
-            ledger.report(symptom, name, t, value=ms, usual=series.usual, is_extreme=is_extreme)
+            ledger.report(symptom, name, t, value=ms, baseline=series.expected, is_extreme=is_extreme)
         else:
             ledger.clear(symptom, name, t)
 

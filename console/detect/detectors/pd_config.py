@@ -69,9 +69,11 @@ class PdConfigDetector(Detector):
         for kind, value in rates.items():
             if (rate := read_finite(value)) is None:
                 continue
-            usual = self._highest_rates[store_id, kind] = max(rate, self._highest_rates.get((store_id, kind), 0.0))
-            if rate < min(MAX_CRAWL_RATE, MAX_CRAWL_SHARE * usual):
-                ledger.report(Symptom.STORE_LIMITED, name, t, value=rate, usual=usual, fault=FaultWord.STORE_LIMIT)
+            baseline = self._highest_rates[store_id, kind] = max(rate, self._highest_rates.get((store_id, kind), 0.0))
+            if rate < min(MAX_CRAWL_RATE, MAX_CRAWL_SHARE * baseline):
+                ledger.report(
+                    Symptom.STORE_LIMITED, name, t, value=rate, baseline=baseline, fault=FaultWord.STORE_LIMIT
+                )
                 return
         ledger.clear(Symptom.STORE_LIMITED, name, t)
 
@@ -104,7 +106,7 @@ class PdConfigDetector(Detector):
             ledger.clear(Symptom.UNPLACED, WHOLE_PD, cluster.t)
         elif self._was_placeable:
             fault = FaultWord.PLACEMENT_CONFLICT
-            ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, usual=stores, fault=fault)
+            ledger.report(Symptom.UNPLACED, WHOLE_PD, cluster.t, value=replicas, baseline=stores, fault=fault)
 
 
 SETTLED_S = 20.0  # a revert releases its store within this time

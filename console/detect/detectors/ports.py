@@ -55,7 +55,7 @@ def _find_symptom(name: str, probe: Probe, cluster: Cluster) -> Symptom | None:
         return Symptom.CLOSED
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or probe.down_since is None:
         return None
-    needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.rtt_usual_ms or 0.0) / 1000)
+    needed_s = max(MIN_SILENCE_S, MIN_SILENCE_ROUND_TRIPS * (probe.baseline_rtt_ms or 0.0) / 1000)
     if probe.at - probe.down_since < min(needed_s, MOMENT_S):
         return None
     # The console's own bridge to a pod accepts the connection, whatever the pod does.

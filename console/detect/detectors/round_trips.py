@@ -48,7 +48,7 @@ class _Target:
     def calculate_wait_ms(self, share: float) -> float:
         """Return by how much the slowest `share` of the recent answers typically exceed a fast one."""
         delays = sorted((ms for _, ms in self.recent), reverse=True)
-        fast_ms = min(delays[-1], self.series.usual or delays[-1])
+        fast_ms = min(delays[-1], self.series.expected or delays[-1])
         return median(delays[: max(1, round(share * len(delays)))]) - fast_ms
 
     def add_answer(self, t: float, ms: float, *, learn: bool) -> None:
@@ -102,7 +102,7 @@ class RoundTripDetector(Detector):
 def _read_delay(name: str, probe: Probe, ledger: Ledger) -> float | None:
     if probe.reach is Reach.OK:
         return probe.rtt_ms
-    is_single = probe.reach is Reach.SILENT and probe.misses <= MISSES_UNTIL_LOST and probe.rtt_usual_ms is not None
+    is_single = probe.reach is Reach.SILENT and probe.misses <= MISSES_UNTIL_LOST and probe.baseline_rtt_ms is not None
     return TIMEOUT_MS if is_single and not ledger.noise.is_void(Signal.TIMEOUT, name) else None
 
 
@@ -114,7 +114,7 @@ def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cl
     elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
         alone = cluster.get_probe(name, "direct").path_ms is None
-        ledger.report(Symptom.DELAYED, name, onset, value=series.level, usual=series.usual, alone=alone)
+        ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, alone=alone)
     if ledger.find(Symptom.DELAYED, name):  # these late answers are explained
         target.late.clear()
 
@@ -132,7 +132,7 @@ def _evaluate_lateness(
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # a single answer may be late at any time
         alone = _is_slower_than_others(target, fresh)
-        ledger.report(Symptom.SLOW, name, onset, value=median(delays), usual=target.series.usual, alone=alone)
+        ledger.report(Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=alone)
         if delays[-2] > MAX_CPU_WAIT_MS:  # lost packets wait ever longer
             ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])
     elif target.late_share <= max(highest_share, MIN_LATE_SHARE / MIN_LATE_EXCESS):

@@ -64,7 +64,7 @@ class StoreLinksDetector(Detector):
         rates = self._rates[name, peer]
         durations = self._durations[name, peer]
         # A starved host makes several tests a second late, so only tests that were in time show that all are counted.
-        counts_all = (rates.usual or 0.0) >= 1 and (durations.usual or 0.0) < MIN_LATE_MS
+        counts_all = (rates.expected or 0.0) >= 1 and (durations.expected or 0.0) < MIN_LATE_MS
         if not counts_all and ms is not None and rate >= MIN_LATE_RATE and ms >= MIN_LATE_MS:
             return Symptom.PEERS_LOST if ms >= LOST_LINK_MS else Symptom.PEERS_SLOW
         is_lost = rates.add_value(m.at, rate)

@@ -30,7 +30,7 @@ MAX_FINDINGS = 25
 MAX_NAME = 40
 COMPONENT_GROUPS = ("cluster", "pd", "tikv")
 MAX_CALM_SAMPLES = 600  # one sample is kept each second
-USUAL_SAMPLES = 30  # the samples of one median
+BASELINE_SAMPLES = 30  # the samples of one median
 MIN_THROTTLED_PCT = 5.0
 MAX_NAMES_SHARE = 0.2  # of the budget, for the list of component names
 _LONG_NUMBERS = re.compile(r"\d{4,}")
@@ -69,9 +69,9 @@ class CalmHistory:
         figures["throughput"] = cluster.workload.intervals[-1].ops if cluster.workload.intervals else None
         self._samples.append((cluster.t, {name: x for name, x in figures.items() if x is not None}))
 
-    def find_usual(self, began: float) -> dict[str, float]:
+    def find_baseline(self, began: float) -> dict[str, float]:
         """Return the median of each figure over the last calm seconds before `began`."""
-        before = [figures for t, figures in self._samples if t < began][-USUAL_SAMPLES:]
+        before = [figures for t, figures in self._samples if t < began][-BASELINE_SAMPLES:]
         return {name: median(f[name] for f in before if name in f) for name in set().union(*before)}
 
 
@@ -93,7 +93,7 @@ def build_bundle(
     known = _map_components(incident, cluster)
     lines = _Lines()
     zero = incident.began
-    usual = calm.find_usual(incident.began) if calm else {}
+    baseline = calm.find_baseline(incident.began) if calm else {}
     state = "it is still open" if incident.ended is None else f"it ended at {incident.ended - zero:+.1f}"
     lines.add_heading(
         f"CLOCK: times are seconds since the incident began. Now is {cluster.t - zero:+.1f}, and {state}. Observation "
@@ -104,8 +104,8 @@ def build_bundle(
         ended = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
         lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{ended}")
     _add_topology(lines, cluster, zero)
-    _add_load(lines, cluster, zero, usual)
-    _add_probes(lines, cluster, zero, usual)
+    _add_load(lines, cluster, zero, baseline)
+    _add_probes(lines, cluster, zero, baseline)
     _add_regions(lines, cluster)
     _add_collection_gaps(lines, cluster, zero)
     if changes:
@@ -200,13 +200,13 @@ def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
         lines.add_evidence(f"PD member {name}: container {instance.state if instance else 'unknown'}")
 
 
-def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:
+def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:
     lines.add_heading('LOAD ("usual" is from before the incident)')
-    before = [i.ops for i in cluster.workload.intervals if i.t < zero][-USUAL_SAMPLES:]
-    usual_ops = usual.get("throughput", median(before) if before else None)
+    before = [i.ops for i in cluster.workload.intervals if i.t < zero][-BASELINE_SAMPLES:]
+    baseline_ops = baseline.get("throughput", median(before) if before else None)
     since = " ".join(f"{i.ops:.0f}" for i in cluster.workload.intervals[-10:] if i.t >= zero) or "none yet"
     by_servers = " by the servers' counters, which cannot show a stall," if cluster.workload.by_stores else ""
-    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_usual(usual_ops)}, last intervals: {since}")
+    lines.add_evidence(f"throughput in ops/s{by_servers}{_format_baseline(baseline_ops)}, last intervals: {since}")
     if find_shown_round(cluster) is not None or cluster.workload.by_stores:
         lines.add_evidence(describe_client_stats(build_client_stats(cluster, zero, None), is_open=True))
     for name in sorted(cluster.instances, key=natural_sort_key):
@@ -214,11 +214,11 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, 
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
             # The engine sums the throttled time over all threads, so it is no share of the time.
             throttled = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
-            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_usual(usual.get(f'{name} CPU'))}"
+            cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_baseline(baseline.get(f'{name} CPU'))}"
             lines.add_evidence(f"{name}: {cpu}{throttled}, memory {stats.mem >> 20} MiB")
 
 
-def _format_usual(value: float | None) -> str:
+def _format_baseline(value: float | None) -> str:
     if value is None:
         return ""
     return f" (usual {value:.{1 if value < 10 else 0}f})"
@@ -231,11 +231,11 @@ def _list_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:
         yield from ((f"{name} {k}", p) for k, p in cluster.get_probes(name).items() if k in ("ping", "stores"))
 
 
-def _add_probes(lines: _Lines, cluster: Cluster, zero: float, usual: Mapping[str, float]) -> None:
+def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[str, float]) -> None:
     lines.add_heading("PROBES (ours, direct)")
     for name, probe in _list_probes(cluster):
         if probe.reach is Reach.OK and probe.rtt_ms is not None:
-            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_usual(usual.get(name))}")
+            lines.add_evidence(f"{name}: ok in {probe.rtt_ms:.1f} ms{_format_baseline(baseline.get(name))}")
         else:  # `rtt_ms` is that of the last good answer
             since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")

@@ -38,7 +38,7 @@ FAULTS_PER_ROUND = 4  # above the background
 MAX_DRAWS = 40
 MIN_FAULT_S = 10  # an election takes 10 to 20 s
 MAX_FAULT_S = 30
-USUAL_REVERT_S = 15  # until a revert is verified
+TYPICAL_REVERT_S = 15  # until a revert is verified
 PD_SHARE = 0.2  # of the faults that can hit a store or a PD member
 BACKGROUND_SHARE = 0.5  # of the rounds, for each background fault
 CALM_TIMEOUT_S = 120.0  # for the incidents of one run to end before the next
@@ -261,7 +261,7 @@ class Exploration:
             request = self._draw_request(random, random.choice(kinds), seconds)
             if await self._is_allowed(request):
                 schedule.append(request)
-                left_s -= seconds + USUAL_REVERT_S + REST_S
+                left_s -= seconds + TYPICAL_REVERT_S + REST_S
         if schedule:
             self._result.refusal = None
         return schedule

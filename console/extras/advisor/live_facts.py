@@ -220,8 +220,8 @@ def _describe_store(store: Store, probe: Probe) -> list[str]:
     pd = store.pd
     lines = [f"its status port is {probe.reach.value}"]
     if probe.rtt_ms is not None:
-        usual = "" if probe.rtt_usual_ms is None else f", usually {probe.rtt_usual_ms:.1f}"
-        lines[0] += f" ({probe.rtt_ms:.1f} ms{usual})"
+        baseline = "" if probe.baseline_rtt_ms is None else f", usually {probe.baseline_rtt_ms:.1f}"
+        lines[0] += f" ({probe.rtt_ms:.1f} ms{baseline})"
     if pd is not None:
         lines.append(f"PD reports it as {pd.state}, it leads {pd.leaders} of {pd.regions} regions it holds")
     return lines
@@ -328,10 +328,10 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
                 f"No throughput is measured: {why}.", format_live_source("clients"), (Proposal("load"),) if off else ()
             )
         ]
-    usual = measure_baseline_ops(cluster)
+    baseline = measure_baseline_ops(cluster)
     message = f"Clients reach {now['throughput']:,.0f} operations/s"
-    if usual is not None:
-        message += f" (usually {usual:,.0f})"
+    if baseline is not None:
+        message += f" (usually {baseline:,.0f})"
     if now["latency"] is not None:
         message += f", {now['latency']:.1f} ms on average"
     if now["errors"] is not None:

@@ -190,7 +190,7 @@ class DeedWatch:
         self._deed = deed
         self._earlier_ids = {i.id for i in before.injections}
         self._started = {name: box.started for name, box in before.cluster.instances.items()}
-        self._usual = measure_baseline_ops(before.cluster) or 0.0
+        self._baseline = measure_baseline_ops(before.cluster) or 0.0
         self._well_since: float | None = None
         self._refuting_checks = 0
         self._refuted = False
@@ -276,7 +276,7 @@ class DeedWatch:
             return DeedResult(1.0, f"refuted and reverted {self._format_duration(view)}")
         since = min((view.now - (i.called or view.now) for i in live), default=0.0)
         now = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
-        is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._usual
+        is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._baseline
         self._refuting_checks = self._refuting_checks + 1 if is_low else 0
         self._refuted = self._refuted or self._refuting_checks >= MIN_REFUTING_CHECKS
         return None

@@ -22,7 +22,7 @@ _PAUSE_IMAGE = re.compile(r"(^|/)pause([:@]|$)")
 # PD shares its port with etcd and with its own microservices.
 _OTHER_SERVER = re.compile(r"(etcd|tso|scheduling|resource-manager|router)([:@].*)?")
 MAX_REASON_LENGTH = 300
-_USUAL_WAITS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
+_BASELINE_WAITS = ("CrashLoopBackOff", "ContainerCreating", "PodInitializing")
 _QUANTITY_PATTERN = re.compile(r"(\d{1,15}(?:\.\d{1,9})?)([mkMGT]|[KMGT]i)?")
 _FACTOR_BY_SUFFIX = {
     "m": 1e-3,
@@ -100,7 +100,7 @@ def _find_reason(
     for verb, cause in (
         ("is Pending", unplaced),
         ("was ended", status if status.get("phase") == "Failed" else {}),
-        ("cannot start", waiting if waiting.get("reason") not in _USUAL_WAITS else {}),
+        ("cannot start", waiting if waiting.get("reason") not in _BASELINE_WAITS else {}),
         ("cannot start", last if last.get("reason") in ("StartError", "ContainerCannotRun") else {}),
     ):
         if cause.get("reason"):

@@ -318,11 +318,11 @@ def _read_first(given: Mapping[str, str], places: Sequence[str]) -> str:
 
 def _read_addresses(role: Role, given: Mapping[str, str]) -> ServerSpec:
     """Return a server with its addresses alone. Others dial what it advertises; the console asks where it listens."""
-    usual_port = role.traits.client_port or role.traits.port
+    default_port = role.traits.client_port or role.traits.port
     advertised_host = _read_first(given, _HOST_PLACES)
     own_host = given.get("host", "")
-    client = complete_address(_read_first(given, _CLIENT_PLACES), advertised_host, usual_port)
-    listening = complete_address(_read_first(given, _LISTENING_PLACES), own_host, usual_port)
+    client = complete_address(_read_first(given, _CLIENT_PLACES), advertised_host, default_port)
+    listening = complete_address(_read_first(given, _LISTENING_PLACES), own_host, default_port)
     status_host = _read_first(given, ("status-host", "status.status-host")) or own_host
     status = complete_address(_read_first(given, _STATUS_PLACES), status_host, role.traits.port)
     if role is Role.TICDC:

@@ -154,8 +154,8 @@ class NetworkFault(HostFault[NetworkUndo]):
         return plan
 
     async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
-        usual_direction = Direction.OUTBOUND if self.spec.kind == FaultWord.LATENCY else Direction.BOTH
-        direction = undo["params"].get("direction", usual_direction)
+        default_direction = Direction.OUTBOUND if self.spec.kind == FaultWord.LATENCY else Direction.BOTH
+        direction = undo["params"].get("direction", default_direction)
         sent: list[str] = []
         received: list[str] = []
         for sender in undo["senders"]:

@@ -39,7 +39,7 @@ class _PortField(NamedTuple):
     """A field of a row that holds a port."""
 
     name: str
-    usual: int  # where the row leaves it out
+    baseline: int  # where the row leaves it out
 
 
 class _UnitPorts(NamedTuple):
@@ -155,11 +155,13 @@ def _parse_server(
     """Return a server under the name that PD has for it, if any."""
     host = _read_word(row.get("host"), f"{place}.host", _HOST_PATTERN)
     manage_host = _read_word(row.get("manage_host") or host, f"{place}.manage_host", _HOST_PATTERN)
-    ports = [_read_port(row.get(f.name) or f.usual, f"{place}.{f.name}") for f in _PORTS_BY_UNIT[unit] if f is not None]
+    ports = [
+        _read_port(row.get(f.name) or f.baseline, f"{place}.{f.name}") for f in _PORTS_BY_UNIT[unit] if f is not None
+    ]
     port, status_port, *more_ports = ports
     # A relative folder begins in the user's home, where the shell begins too.
-    usual_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
-    deployed = posixpath.join(".", str(row.get("deploy_dir") or usual_folder))
+    default_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
+    deployed = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
     log = posixpath.join(deployed, str(row.get("log_dir") or "log"))
     advertised = _read_addresses(row, _ADVERTISED_FIELDS, port, place)
     advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, place)
@@ -198,13 +200,13 @@ def _list_hosts_to_try(host: str, manage_host: str, listen_host: str) -> list[st
     return [name for name in hosts if name not in ANY_HOSTS]
 
 
-def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], usual_port: int, place: str) -> list[str]:
+def _read_addresses(row: Mapping[str, Any], fields: Sequence[str], default_port: int, place: str) -> list[str]:
     """Return `host:port` of the hosts, addresses or URLs in some fields."""
     addresses = []
     for field in fields:
         for text in filter(None, str(row.get(field) or "").split(",")):
             host, port = split_address(text.strip())
-            addresses.append(join_address(_read_word(host, f"{place}.{field}", _HOST_PATTERN), port or usual_port))
+            addresses.append(join_address(_read_word(host, f"{place}.{field}", _HOST_PATTERN), port or default_port))
     return addresses
 
 

@@ -53,14 +53,14 @@ class EvalCase:
 
     def build_spec(self) -> ClusterSpec:
         """Return the cluster of the flight."""
-        usual = ClusterSpec(
+        baseline = ClusterSpec(
             seed=self.seed, stores=self.stores, regions=4 * self.stores, target=TARGET_BY_LOAD[self.load]
         )
         if not self.busy:
-            return usual
+            return baseline
         chance = Random(f"world/{self.seed}/{self.name}")
         return replace(
-            usual,
+            baseline,
             strain=chance.uniform(*STRAIN_RANGE),
             noise=chance.uniform(0.7, 1.5),
             metrics=chance.random() < 0.5,

@@ -198,8 +198,8 @@ def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Inter
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]
     is_fewer = fmean(i.ops for i in during) < FELT_THROUGHPUT * median(i.ops for i in before)
     mean_us = median(interval.mean_us or 0.0 for interval in during)
-    usual_us = median(interval.mean_us or 0.0 for interval in before)
-    return is_fewer or mean_us > FELT_SLOWDOWN * usual_us
+    baseline_us = median(interval.mean_us or 0.0 for interval in before)
+    return is_fewer or mean_us > FELT_SLOWDOWN * baseline_us
 
 
 def summarize_sequences(results: Sequence[SequenceResult]) -> SequenceFigures:

@@ -137,21 +137,21 @@ class Throughput(Pane):
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""
         status = build_cluster_status(self.view)
-        usual = status.series.usual
+        baseline_ops = status.series.baseline_ops
         rate = format_count(last.ops)
-        if not usual:
+        if not baseline_ops:
             return line((rate, "strong"), f" {unit}")
-        usual_rate = format_count(round_to_two_digits(usual))
+        baseline_rate = format_count(round_to_two_digits(baseline_ops))
         if status.client_state is not None and status.series.present_loss is not None:
             rate = format_count(round_to_two_digits(status.series.intervals[-1].ops))  # as in map and diagnosis
-            return line((f"{rate} of the usual {usual_rate} {unit}", HARM_TONES[status.client_state.harm]))
-        if is_catching_up(last.ops, usual):
+            return line((f"{rate} of the usual {baseline_rate} {unit}", HARM_TONES[status.client_state.harm]))
+        if is_catching_up(last.ops, baseline_ops):
             word = (
                 "catching up"
                 if status.series.losses and status.series.losses[-1].ended > last.t - CHART_REACH_S
                 else "now"
             )
-            return line(f"{word} at {rate} {unit}", (f", usually {usual_rate}", "dim"))
+            return line(f"{word} at {rate} {unit}", (f", usually {baseline_rate}", "dim"))
         return line((rate, "strong"), f" {unit}")
 
     def _list_latencies(self, last: Interval) -> list[Line]:

@@ -131,8 +131,8 @@ def _format_latest(usage: UsageSeries) -> str:
 
 
 def _report_probe(vantage: str, probe: Probe, now: float) -> VantageReport:
-    usual = f"usually {format_milliseconds(probe.rtt_usual_ms)}" if probe.rtt_usual_ms is not None else ""
-    return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or usual)
+    baseline = f"usually {format_milliseconds(probe.baseline_rtt_ms)}" if probe.baseline_rtt_ms is not None else ""
+    return VantageReport(vantage, describe_probe(probe, now), now - probe.since, probe.detail or baseline)
 
 
 def _describe_instance(instance: Instance) -> str:

@@ -130,9 +130,9 @@ def fill_columns(
     return [total / seconds if seconds > step_s / 5 else None for total, seconds in zip(sums, covered, strict=True)]
 
 
-def is_catching_up(ops: float, usual: float | None) -> bool:
+def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
     """Return whether a rate is as far above the usual one as a loss is below it."""
-    return usual is not None and 0 < usual < MIN_NORMAL_SHARE * ops
+    return baseline_ops is not None and 0 < baseline_ops < MIN_NORMAL_SHARE * ops
 
 
 def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int) -> list[Line]:
@@ -146,7 +146,7 @@ def draw_chart(series: ThroughputSeries, marks: Marks, axis: TimeAxis, rows: int
     top = _choose_top(series, values)
     canvas = _draw_area(values, top, height)
     for column, value in enumerate(values):
-        if value is not None and is_catching_up(value, series.usual):
+        if value is not None and is_catching_up(value, series.baseline_ops):
             canvas[0][column] = CATCH_UP_CELL
     for loss in series.losses:
         _fill_loss(canvas, _find_columns(loss, axis))
@@ -175,7 +175,7 @@ def draw_latencies(intervals: Sequence[Interval], points: Points, axis: TimeAxis
 def _choose_top(series: ThroughputSeries, values: Sequence[float | None]) -> float:
     """Return the rate at the top of the scale: the usual one, or the highest while none is known."""
     highest = max((value for value in values if value is not None), default=0.0)
-    return round_to_two_digits(series.usual or highest) or 1.0
+    return round_to_two_digits(series.baseline_ops or highest) or 1.0
 
 
 def _round_up_scale(value: float) -> float:

@@ -123,5 +123,5 @@ def test_only_a_decision_on_the_same_subject_settles_a_contradiction() -> None:
 
 
 @pytest.mark.parametrize("line", ["[10:02] Pia: It is full.", "2. **Pia**: It is full.", "- Pia says that it is full."])
-def test_the_speaker_is_found_in_the_usual_forms_of_notes(line: str) -> None:
+def test_the_speaker_is_found_in_the_baseline_forms_of_notes(line: str) -> None:
     assert [(s.source, s.assertion.lower()) for s in split_statements({"notes": line})] == [("Pia", "it is full.")]

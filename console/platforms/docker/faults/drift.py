@@ -94,7 +94,7 @@ def _compare_limits(container: InstanceFacts, expected: Mapping[str, int]) -> li
         (name, _normalize_limit(container.limits.get(name)), _normalize_limit(value))
         for name, value in expected.items()
     ]
-    return [f"{container.service}: {name} is {now}, not {usual}" for name, now, usual in wrong if now != usual]
+    return [f"{container.service}: {name} is {now}, not {baseline}" for name, now, baseline in wrong if now != baseline]
 
 
 def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> dict[str, int]:
@@ -122,11 +122,11 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
         rates = {}
     rates = {k: v for k, v in rates.items() if isinstance(v, dict)} if isinstance(rates, dict) else {}
     for move in sorted({name for rate in rates.values() for name in rate}):
-        usual = _find_most_common(rate.get(move) for rate in rates.values())
+        baseline = _find_most_common(rate.get(move) for rate in rates.values())
         found += [
-            f"PD's {move} limit of {names.get(int(store), store)} is {rate.get(move)}, not {usual}"
+            f"PD's {move} limit of {names.get(int(store), store)} is {rate.get(move)}, not {baseline}"
             for store, rate in rates.items()
-            if rate.get(move) != usual
+            if rate.get(move) != baseline
         ]
     return found
 

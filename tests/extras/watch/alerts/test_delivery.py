@@ -77,7 +77,7 @@ def test_everybody_else_is_reached_by_apprise() -> None:
 
 @pytest.mark.parametrize("status", [429, 500, CLOSE, HANG])
 def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
-    with serve_http(LocalHttp(usual=LocalAnswer(status))) as url, pytest.raises(DeliveryError) as raised:
+    with serve_http(LocalHttp(baseline=LocalAnswer(status))) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "?rto=0.3&cto=0.3", build_alert())
     assert not raised.value.final
 

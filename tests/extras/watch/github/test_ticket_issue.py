@@ -33,7 +33,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
-    api = LocalHttp(usual=LocalAnswer(201, {"html_url": ISSUE_URL}))
+    api = LocalHttp(baseline=LocalAnswer(201, {"html_url": ISSUE_URL}))
     with serve_http(api) as url:
         settings = GitHubSettings("ann/shop", api=url)
         assert await open_ticket_issue(db, settings, "t1") == ("T1", ISSUE_URL)
