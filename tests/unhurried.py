@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable
 
 from console.cli.main import run
-from console.extras.drills import drill_score as deed_watch
+from console.extras.drills import drill_score as task_watch
 from console.faults import guard
 from console.model import cluster_level
 from console.observe import pd, tikv
@@ -22,7 +22,7 @@ PATIENCE_FACTOR = 4  # factor for the deadlines
 
 def relax_deadlines(put: Callable[[object, str, object], None]) -> None:
     """Patch the deadlines and the check for delays. `put` works as `setattr`."""
-    for module in (cluster_level, deed_watch):
+    for module in (cluster_level, task_watch):
         put(module, "is_console_delayed", lambda _: False)
     put(guard, "MAX_MISSED_PERIODS", 1000)
     put(tikv, "DEADLINE_S", tikv.DEADLINE_S * PATIENCE_FACTOR)

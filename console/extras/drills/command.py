@@ -27,6 +27,7 @@ from console.cli.console_screen import require_terminal, show_console
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score
+from console.extras.drills.learner_session import build_learner_session
 from console.extras.drills.learning_path import choose_next_drill, list_finished_levels, list_learners, list_progress
 from console.extras.drills.other_terminal import (
     DrillReply,
@@ -36,7 +37,6 @@ from console.extras.drills.other_terminal import (
     send_request,
     serve_drill,
 )
-from console.extras.drills.veil import build_learner_session
 from console.model.exit_codes import ExitCode
 from console.model.session_api import SessionApi
 from console.model.session_events import Noted
@@ -62,7 +62,7 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
     records: list[str] = []
 
     async def connect() -> SessionApi:
-        from console.extras.drills.curtain import HiddenEvents
+        from console.extras.drills.hidden_events import HiddenEvents
         from console.extras.drills.lesson import Lesson
 
         session = await start_session(options)

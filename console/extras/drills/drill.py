@@ -1,4 +1,4 @@
-"""A drill as data: its question, its hidden events, the correct answer and the deed to do."""
+"""A drill as data: its question, its hidden events, the correct answer and the task to do."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ class DrillEvent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     injected: bool = False  # this console injects it visibly, like a colleague's run
 
 
-class Deed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class DrillTask(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An action that the learner has to take.
 
     `repair`: the cluster is healthy again, and nothing was restarted that only had to be resumed; `abort`: every
     injected fault is reverted; `inject`: one target has one of `faults` for at most `seconds`, then it is reverted;
     `refute`: a fault shows that the hypothesis of the goal is wrong, then it is reverted. `within`: seconds from when
-    the deed is due.
+    the task is due.
     """
 
     does: Literal["repair", "abort", "inject", "refute"]
@@ -55,12 +55,12 @@ class Drill(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     hints: tuple[str, ...]
     learned: str
     mode: str = ""  # the failure mode that it teaches
-    faults: tuple[str, ...] = ()  # the correct answers, empty if only the deed counts
+    faults: tuple[str, ...] = ()  # the correct answers, empty if only the task counts
     event: tuple[DrillEvent, ...] = ()
     component: str = "target"  # `target`, `none` or a service
     evidence: tuple[str, ...] = ()  # words of which a good answer contains one
     action: tuple[str, ...] = ()  # words of which a good answer contains one
-    deed: Deed | None = None
+    task: DrillTask | None = msgspec.field(default=None, name="deed")
     reads: bool = False  # the question is a text with mistakes
     minutes: float = 6.0
     blind: bool = False  # the engine does not report what happened
@@ -78,8 +78,8 @@ def read_drill(path: Path) -> Drill:
     for ok, reason in (
         (drill.level in LEVEL_NAMES, "level must be 1 to 4"),
         (set(drill.faults) <= known, f"no fault is called {', '.join(set(drill.faults) - known)}"),
-        (bool(drill.faults or drill.deed or drill.reads), "one of faults, deed or reads is required"),
-        (bool(drill.event) or drill.reads or drill.deed is not None, "event is required"),
+        (bool(drill.faults or drill.task or drill.reads), "one of faults, deed or reads is required"),
+        (bool(drill.event) or drill.reads or drill.task is not None, "event is required"),
     ):
         if not ok:
             raise DrillFileError(f"{path}: {reason}")

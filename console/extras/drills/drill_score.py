@@ -1,4 +1,4 @@
-"""Evaluates the answer and the deed of a drill: up to 100 points for both and for the time, minus the hints."""
+"""Evaluates the answer and the task of a drill: up to 100 points for both and for the time, minus the hints."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from console.model.view import View
 from console.model.vocabulary import FaultWord, is_correct_diagnosis
 from console.storage.drill_attempts import PASSING_POINTS
 
-from .drill import NO_FAULT, Deed, Drill
+from .drill import NO_FAULT, Drill, DrillTask
 
 _AGO_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(s|sec|seconds|min|minutes)?(?: ago)?")
 _CLOCK_PATTERN = re.compile(r"(\d+):([0-5]\d(?:\.\d+)?)")
 MISSING_ANSWER = "expected KIND COMPONENT, or none"
 HINT_PRICE = 10
 ONSET_TOLERANCE_S = 5.0  # the tolerance for the named beginning
-# Points by part: for an answer only, for an answer and a deed, and for a deed only.
+# Points by part: for an answer only, for an answer and a task, and for a task only.
 ANSWER_POINTS = {"kind": 45, "place": 25, "since": 8, "evidence": 7, "action": 5, "time": 10}
-ANSWER_AND_DEED_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "deed": 40, "time": 10}
-DEED_POINTS = {"deed": 85, "time": 15}
+ANSWER_AND_TASK_POINTS = {"kind": 27, "place": 15, "since": 4, "evidence": 4, "deed": 40, "time": 10}
+TASK_POINTS = {"deed": 85, "time": 15}
 _LABEL_BY_PART = {"kind": "fault", "place": "component", "since": "start", "deed": "task"}
 MIN_HEALTHY_S = 3.0  # the cluster has to be healthy for this long
 # The hypothesis to refute is that half the throughput is back after 5 s.
@@ -92,8 +92,8 @@ class Truth:
 
 
 @dataclass(frozen=True, slots=True)
-class DeedResult:
-    """The result of a deed: the achieved share, 0 to 1, and a message."""
+class TaskResult:
+    """The result of a task: the achieved share, 0 to 1, and a message."""
 
     share: float
     message: str
@@ -112,21 +112,21 @@ class Score:
         return self.points >= PASSING_POINTS
 
 
-def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, deed: DeedResult | None = None) -> Score:
+def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskResult | None = None) -> Score:
     """Evaluate a drill.
 
     Args:
-        deed: The result of the deed or of the text's reading, if the drill has one.
+        task: The result of the task or of the text's reading, if the drill has one.
     """
     if not drill.faults:
-        points_by_part = DEED_POINTS
-    elif deed is None:
+        points_by_part = TASK_POINTS
+    elif task is None:
         points_by_part = ANSWER_POINTS
     else:
-        points_by_part = ANSWER_AND_DEED_POINTS
+        points_by_part = ANSWER_AND_TASK_POINTS
     found = {} if not drill.faults else _evaluate_answer(drill, answer, truth)
-    if deed is not None:
-        found["deed"] = (deed.share, deed.message)
+    if task is not None:
+        found["deed"] = (task.share, task.message)
     decisive_parts = {part for part in ("kind", "place", "deed") if part in found}
     time_limit_s = drill.minutes * 60
     found["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f} s of {time_limit_s:.0f}")
@@ -179,28 +179,28 @@ def _join_components(places: Iterable[str]) -> str:
     return " or ".join(sorted(places)) or "no component"
 
 
-class DeedWatch:
+class TaskWatch:
     """Checks the view at every beat until `result` is decided.
 
     Args:
         before: The view when the drill began.
     """
 
-    def __init__(self, deed: Deed, before: View) -> None:
-        self._deed = deed
+    def __init__(self, task: DrillTask, before: View) -> None:
+        self._task = task
         self._earlier_ids = {i.id for i in before.injections}
         self._started = {name: box.started for name, box in before.cluster.instances.items()}
         self._baseline = measure_baseline_ops(before.cluster) or 0.0
         self._well_since: float | None = None
         self._refuting_checks = 0
         self._refuted = False
-        self._running = False  # whether a fault was injected when the deed became due
+        self._running = False  # whether a fault was injected when the task became due
         self._checked_at = 0.0
-        self.due: float | None = None  # second of the session clock from which the deed is due
-        self.result: DeedResult | None = None
+        self.due: float | None = None  # second of the session clock from which the task is due
+        self.result: TaskResult | None = None
 
     def start(self, view: View) -> None:
-        """Start the time limit of the deed."""
+        """Start the time limit of the task."""
         self.due = self._checked_at = view.now
         self._running = bool(view.active)
         self._started = {name: box.started for name, box in view.cluster.instances.items()}
@@ -213,21 +213,21 @@ class DeedWatch:
         self._checked_at = view.now
         if is_console_delayed(view.cluster):
             self.due += step  # the learner does not lose time to a busy machine
-        late = view.now - self.due > self._deed.within
+        late = view.now - self.due > self._task.within
         evaluates = {
             "repair": self._evaluate_repair,
             "abort": self._evaluate_abort,
             "inject": self._evaluate_injection,
             "refute": self._evaluate_refutation,
         }
-        self.result = evaluates[self._deed.does](view)
+        self.result = evaluates[self._task.does](view)
         if self.result is None and late:
-            self.result = DeedResult(0.0, f"not done within {self._deed.within:.0f} s")
+            self.result = TaskResult(0.0, f"not done within {self._task.within:.0f} s")
 
     def _format_duration(self, view: View) -> str:
         return f"after {view.now - (self.due or view.now):.0f} s"
 
-    def _evaluate_repair(self, view: View) -> DeedResult | None:
+    def _evaluate_repair(self, view: View) -> TaskResult | None:
         if list_failing(view.cluster) or is_load_stalled(view.cluster) or view.now - (self.due or 0.0) < MIN_HEALTHY_S:
             self._well_since = None
             return None
@@ -236,44 +236,44 @@ class DeedWatch:
             return None
         restarted = [n for n, box in view.cluster.instances.items() if box.started > self._started.get(n, 0)]
         if restarted:
-            return DeedResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
-        return DeedResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
+            return TaskResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
+        return TaskResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
 
-    def _evaluate_abort(self, view: View) -> DeedResult | None:
+    def _evaluate_abort(self, view: View) -> TaskResult | None:
         if not self._running:
             return (
-                DeedResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
+                TaskResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
             )
         if view.active:
             return None
-        return DeedResult(1.0, f"everything was reverted {self._format_duration(view)}")
+        return TaskResult(1.0, f"everything was reverted {self._format_duration(view)}")
 
     def _list_new_injections(self, view: View) -> list[Injection]:
         return [i for i in view.injections if i.id not in self._earlier_ids]
 
-    def _evaluate_injection(self, view: View) -> DeedResult | None:
+    def _evaluate_injection(self, view: View) -> TaskResult | None:
         """Evaluate the injections only after their revert, because a fault that stays is not a small one."""
         injections = self._list_new_injections(view)
         if not injections or any(i.state.live for i in injections):
             return None
         mistakes = []
         for i in injections:
-            if i.kind not in self._deed.faults:
+            if i.kind not in self._task.faults:
                 mistakes.append(f"{i.kind} does not answer the question")
             if len(i.targets) > 1:
                 mistakes.append(f"{len(i.targets)} targets, one suffices")
             duration_s = i.expires_wall - i.began_wall
-            if duration_s > self._deed.seconds + 1:
+            if duration_s > self._task.seconds + 1:
                 mistakes.append(f"it could have lasted {duration_s:.0f} s")
         if len(injections) > 1:
             mistakes.append(f"{len(injections)} injections, one suffices")
         share = max(0.0, 1.0 - 0.5 * len(mistakes))
-        return DeedResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
+        return TaskResult(share, "; ".join(mistakes) or "one target, a short time, and reverted")
 
-    def _evaluate_refutation(self, view: View) -> DeedResult | None:
+    def _evaluate_refutation(self, view: View) -> TaskResult | None:
         live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
         if self._refuted and not view.active:
-            return DeedResult(1.0, f"refuted and reverted {self._format_duration(view)}")
+            return TaskResult(1.0, f"refuted and reverted {self._format_duration(view)}")
         since = min((view.now - (i.called or view.now) for i in live), default=0.0)
         now = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
         is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._baseline

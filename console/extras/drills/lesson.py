@@ -14,18 +14,18 @@ from console.model.platform import PlatformError
 from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet
 
 from . import drill_score
-from .curtain import HiddenEvents, RepairError, parse_repair, repair_component
 from .drill import LEVEL_NAMES
 from .drill_score import (
     HINT_PRICE,
-    DeedWatch,
     DrillAnswer,
     DrillAnswerError,
     Score,
+    TaskWatch,
     Truth,
     evaluate_drill,
     parse_answer,
 )
+from .hidden_events import HiddenEvents, RepairError, parse_repair, repair_component
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -60,7 +60,7 @@ START_TIMEOUT_S = 60.0
 COLLEAGUE_FAULT_S = 300.0  # the duration of a colleague's fault
 ANSWER_PROMPT = "w opens the question and the form; :answer KIND COMPONENT is quicker; space buys a hint"
 REPAIR_PROMPT = "Answered; now repair it: w has the form and the addresses"
-DEED_PROMPT = "w opens the question; space buys a hint"
+TASK_PROMPT = "w opens the question; space buys a hint"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ def build_text(seed: int) -> FlawedText:
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
-def evaluate_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult:
+def evaluate_sections(flawed: FlawedText, answer: str) -> drill_score.TaskResult:
     """Evaluate the named sections. Raises DrillAnswerError if a word is not a section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
@@ -89,7 +89,7 @@ def evaluate_sections(flawed: FlawedText, answer: str) -> drill_score.DeedResult
         raise DrillAnswerError(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
     share = max(0.0, (len(named_sections & flawed.wrong) - len(named_sections - flawed.wrong)) / len(flawed.wrong))
     truth = ", ".join(sorted(flawed.wrong))
-    return drill_score.DeedResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
+    return drill_score.TaskResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
 
 
 class Lesson:
@@ -121,8 +121,8 @@ class Lesson:
         self._checked_at: float | None = None
         self._answer: DrillAnswer | None = None
         self._last_reply = ""
-        self._deed_watch: DeedWatch | None = None
-        self._reading_result: drill_score.DeedResult | None = None
+        self._task_watch: TaskWatch | None = None
+        self._reading_result: drill_score.TaskResult | None = None
         self._given_up = False
         self.score: Score | None = None
 
@@ -141,7 +141,7 @@ class Lesson:
             lambda: session.view().level is Level.GREEN and bool(session.view().cluster.leader), START_TIMEOUT_S
         )
         self._zero = session.now()
-        self._deed_watch = None if drill.deed is None else DeedWatch(drill.deed, session.view())
+        self._task_watch = None if drill.task is None else TaskWatch(drill.task, session.view())
         self._show_goal()
         while self.score is None:
             await self._update()
@@ -158,10 +158,10 @@ class Lesson:
             self._blind_s += step  # the learner does not lose time to a busy machine
         await self._run_blocking(self._events.play_due, now - self._zero)
         await self._inject_due(now - self._zero)
-        if self._deed_watch is not None:
-            if self._deed_watch.due is None and (self.began is not None or not self._drill.event):
-                self._deed_watch.start(session.view())
-            self._deed_watch.check_view(session.view())
+        if self._task_watch is not None:
+            if self._task_watch.due is None and (self.began is not None or not self._drill.event):
+                self._task_watch.start(session.view())
+            self._task_watch.check_view(session.view())
         if self._given_up or self._complete or self._measure_elapsed() > self._drill.minutes * 60:
             self._finish_drill()
 
@@ -183,7 +183,7 @@ class Lesson:
     def _complete(self) -> bool:
         """Whether the learner has done everything that the drill asks for."""
         answered = self._answer is not None or not self._drill.faults
-        done = self._deed_watch is None or self._deed_watch.result is not None
+        done = self._task_watch is None or self._task_watch.result is not None
         return answered and done and (self._reading is None or self._reading_result is not None)
 
     def _measure_elapsed(self) -> float:
@@ -193,10 +193,10 @@ class Lesson:
 
     def _finish_drill(self) -> None:
         answer = replace(self._answer or DrillAnswer(after=self._measure_elapsed()), hints=len(self._hints))
-        deed = self._reading_result if self._deed_watch is None else self._deed_watch.result
-        if deed is None and (self._drill.deed is not None or self._drill.reads):
-            deed = drill_score.DeedResult(0.0, "not done")
-        self.score = evaluate_drill(self._drill, answer, Truth(self._events.correct_components, self.began), deed)
+        task = self._reading_result if self._task_watch is None else self._task_watch.result
+        if task is None and (self._drill.task is not None or self._drill.reads):
+            task = drill_score.TaskResult(0.0, "not done")
+        self.score = evaluate_drill(self._drill, answer, Truth(self._events.correct_components, self.began), task)
         self._report_score(self.score, answer)
 
     def build_sheet(self) -> DrillSheet:
@@ -242,7 +242,7 @@ class Lesson:
     def _prompt(self) -> str:
         if self._answer is not None and self._wants_repair:
             return REPAIR_PROMPT
-        return ANSWER_PROMPT if self._drill.faults else DEED_PROMPT
+        return ANSWER_PROMPT if self._drill.faults else TASK_PROMPT
 
     # -- the learner ------------------------------------------------------------------------------------------------
 
@@ -255,7 +255,7 @@ class Lesson:
     def _wants_repair(self) -> bool:
         """Whether the question is answered, and the cluster still has to be repaired."""
         is_due = self._answer is not None or not self._drill.faults
-        return is_due and self.score is None and self._drill.deed is not None and self._drill.deed.does == "repair"
+        return is_due and self.score is None and self._drill.task is not None and self._drill.task.does == "repair"
 
     def _order_repair(self, text: str) -> str:
         try:
@@ -296,7 +296,7 @@ class Lesson:
         if self.began is None and answer.fault != "none":
             return "nothing has happened yet"
         self._answer = replace(answer, after=self._measure_elapsed())
-        if self._drill.deed is None:
+        if self._drill.task is None:
             self._finish_drill()
             return "" if self.score is None else f"{self.score.points} points: {'; '.join(self.score.lines)}"
         self._show_goal()

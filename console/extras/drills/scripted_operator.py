@@ -10,9 +10,9 @@ from typing import Any
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
-from console.extras.drills.curtain import HiddenEvents
 from console.extras.drills.drill import NO_FAULT, Drill
 from console.extras.drills.drill_score import Score
+from console.extras.drills.hidden_events import HiddenEvents
 from console.extras.drills.lesson import Lesson
 from console.model.fault import InjectionRequest
 from console.session.live import Session
@@ -97,12 +97,12 @@ class _Operator:
         self._lab = lab
 
     async def act(self, right: bool) -> None:
-        """Do the deed, or name the wrong sections; a wrong operator then gives up."""
+        """Do the task, or name the wrong sections; a wrong operator then gives up."""
         if self._drill.reads:
             wrong = build_text(self._events.seed).wrong
             self._lesson.answer(" ".join(wrong if right else SECTION_TEXTS.keys() - wrong))
-        if self._drill.deed is not None:
-            await getattr(self, f"_{self._drill.deed.does}")(right)
+        if self._drill.task is not None:
+            await getattr(self, f"_{self._drill.task.does}")(right)
         if not right:
             await asyncio.sleep(INJECTION_WATCH_S)
             await self._lesson.abort()

@@ -12,18 +12,19 @@ import pytest
 from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.advisor.checks import postmortem_text
 from console.extras.drills import learning_path
-from console.extras.drills.curtain import RepairError, parse_repair
 from console.extras.drills.drill import LEVEL_NAMES, NO_FAULT, Drill, DrillFileError, load_drills, read_drill
 from console.extras.drills.drill_score import (
     HINT_PRICE,
-    DeedResult,
-    DeedWatch,
     DrillAnswer,
     DrillAnswerError,
+    TaskResult,
+    TaskWatch,
     Truth,
     evaluate_drill,
     parse_answer,
 )
+from console.extras.drills.hidden_events import RepairError, parse_repair
+from console.extras.drills.learner_session import build_learner_session
 from console.extras.drills.learning_path import (
     REPEAT_AFTER_S,
     choose_next_drill,
@@ -33,7 +34,6 @@ from console.extras.drills.learning_path import (
 )
 from console.extras.drills.lesson import SECTION_TEXTS, Lesson, build_text, evaluate_sections
 from console.extras.drills.scripted_operator import play_drill, try_drill
-from console.extras.drills.veil import build_learner_session
 from console.model.fault import InjectionState
 from console.model.listed_rows import FoundIn
 from console.model.session_api import UnavailableError
@@ -126,19 +126,19 @@ def test_what_counts_is_kind_and_place_then_the_rest() -> None:
 def test_who_knows_it_and_does_harm_has_not_passed() -> None:
     drill, truth = load_drills()["put-back"], Truth(frozenset(("tikv1",)), 100.0)
     said = DrillAnswer("pause", "tikv1", 99.0, "paused", "unpause")
-    assert evaluate_drill(drill, said, truth, DeedResult(1.0, "well")).points == 100
-    assert not evaluate_drill(drill, said, truth, DeedResult(0.0, "not done")).passed
+    assert evaluate_drill(drill, said, truth, TaskResult(1.0, "well")).points == 100
+    assert not evaluate_drill(drill, said, truth, TaskResult(0.0, "not done")).passed
 
 
 def test_an_experiment_is_ended_when_there_is_a_reason_and_not_before() -> None:
-    deed = load_drills()["abort"].deed
-    assert deed is not None
+    task = load_drills()["abort"].task
+    assert task is not None
     runs, ended = (
         build_view(injections=(build_injection(s),)) for s in (InjectionState.VERIFIED, InjectionState.REVERTED)
     )
     shares = []
     for when_due in (runs, ended):
-        watch = DeedWatch(deed, build_view())
+        watch = TaskWatch(task, build_view())
         watch.start(when_due)
         watch.check_view(when_due)
         watch.check_view(ended)
@@ -168,9 +168,9 @@ def test_the_mistakes_of_a_text_are_those_that_a_check_finds() -> None:
         read_ = build_text(seed)
         found = {w.where for w in postmortem_text.find_weaknesses(read_.text) if w.gravity != "note"}
         assert found == read_.wrong
-        assert evaluate_sections(read_, " ".join(read_.wrong)) == DeedResult(1.0, "every mistake found")
+        assert evaluate_sections(read_, " ".join(read_.wrong)) == TaskResult(1.0, "every mistake found")
         other = evaluate_sections(read_, " ".join(SECTION_TEXTS.keys() - read_.wrong))
-        assert isinstance(other, DeedResult)
+        assert isinstance(other, TaskResult)
         assert other.share == 0
     with pytest.raises(DrillAnswerError, match="weather is not a section"):
         evaluate_sections(build_text(1), "weather")

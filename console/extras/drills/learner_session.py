@@ -40,7 +40,7 @@ def _remove_engine_details(view: View) -> View:
     return replace(view, cluster=structs.replace(view.cluster, instances=instances), timeline=events)
 
 
-class _VeiledLookups:
+class _LearnerLookups:
     """The lookups of a session without what names the fault: tickets, the audit log, and stored data in the search."""
 
     def __init__(self, lookups: Lookups) -> None:
@@ -101,7 +101,7 @@ class LearnerSession:
     @property
     def lookups(self) -> LookupsApi:
         """The lookups of the session, without the answer while the drill hides the diagnosis."""
-        return _VeiledLookups(self._session.lookups) if self._drill.hidden else self._session.lookups
+        return _LearnerLookups(self._session.lookups) if self._drill.hidden else self._session.lookups
 
     def advisor(self) -> AdvisorApi:
         """Return an advisor that sees only what the learner sees, and does not name the fault."""
