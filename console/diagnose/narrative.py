@@ -13,7 +13,7 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.crash import SILENT_END
-from console.model.diagnosis import LASTED_BLANK, Contest, Diagnosis, Hypothesis
+from console.model.diagnosis import LASTED_BLANK, Ambiguity, Diagnosis, Hypothesis
 from console.model.incident import Finding, Incident
 from console.model.region_health import count_leaders
 from console.model.text import format_duration, join_words, pluralize
@@ -43,8 +43,8 @@ _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
-def find_contest(ranked: Sequence[Hypothesis]) -> Contest | None:
-    """Return the contest between the best explanation and its strongest rival; None without a serious rival."""
+def find_ambiguity(ranked: Sequence[Hypothesis]) -> Ambiguity | None:
+    """Return the ambiguity between the best explanation and its strongest rival; None without a serious rival."""
     if not ranked or ranked[0].fault == UNKNOWN_FAULT:
         return None
     best = ranked[0]
@@ -59,11 +59,11 @@ def find_contest(ranked: Sequence[Hypothesis]) -> Contest | None:
     )
     if rival is None or (len(parts) > 1 and rival.component in parts) or best.fault == FaultWord.QUORUM_LOSS:
         return None  # a common fault of several components consists of their single faults, which are no rivals
-    return _build_contest(best, rival, ("", ""))
+    return _build_ambiguity(best, rival, ("", ""))
 
 
-def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Contest | None:
-    """Return the contest between the diagnoses of rules and model; None if they agree, or if one does not know."""
+def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Ambiguity | None:
+    """Return the ambiguity between the diagnoses of rules and model; None if they agree, or if one does not know."""
     if (rules.fault, rules.component) == (model.fault, model.component) or UNKNOWN_FAULT in (
         rules.fault,
         model.fault,
@@ -71,15 +71,15 @@ def compare_diagnoses(rules: Diagnosis, model: Diagnosis) -> Contest | None:
         return None
     a = Hypothesis(rules.fault, rules.component, rules.confidence)
     b = Hypothesis(model.fault, model.component, model.confidence)
-    return _build_contest(a, b, ("rules: ", "model: "))
+    return _build_ambiguity(a, b, ("rules: ", "model: "))
 
 
-def _build_contest(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> Contest:
+def _build_ambiguity(a: Hypothesis, b: Hypothesis, prefixes: tuple[str, str]) -> Ambiguity:
     # Prefer a test that the console can run itself.
     signatures = load_signatures()
     decider = next((h for h in (a, b) if h.fault in signatures and signatures[h.fault].probe), a)
     signature = signatures.get(decider.fault, signatures[UNKNOWN_FAULT])
-    return Contest(
+    return Ambiguity(
         between=(f"{prefixes[0]}{a.fault} of {a.component}", f"{prefixes[1]}{b.fault} of {b.component}"),
         component=decider.component,
         test=decider.test or signature.confirm,
@@ -138,7 +138,7 @@ def diagnose(
         risks=signature.risks,
         affected=incident.components,
         onset=incident.began if known_start is None else known_start,
-        contest=None if is_over else find_contest(hypotheses),
+        ambiguity=None if is_over else find_ambiguity(hypotheses),
         is_over=is_over,
         stalled_s=None if stats.stalled_s is None else round(stats.stalled_s, 1),
         past_headline=signature.after.format(**words | {"lasted": LASTED_BLANK}),

@@ -82,7 +82,7 @@ class Hypothesis:
 
 
 @dataclass(frozen=True, slots=True)
-class Contest:
+class Ambiguity:
     """Two explanations that contradict each other, and the test that decides between them."""
 
     between: tuple[str, str]
@@ -108,7 +108,7 @@ class Diagnosis:
     risks: tuple[str, ...] = ()
     affected: tuple[str, ...] = ()
     onset: float | None = None
-    contest: Contest | None = None
+    ambiguity: Ambiguity | None = None
     suggested: tuple[str, ...] = ()  # commands that a model suggests; nothing has checked them
     is_over: bool = False  # its cause has ended, so its action is not offered any more
     stalled_s: float | None = None  # the clients' longest stall by the best source; None if that was not measured

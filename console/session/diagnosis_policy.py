@@ -15,7 +15,7 @@ from console.diagnose.narrative import compare_diagnoses
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
 from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id
-from console.model.diagnosis import Contest
+from console.model.diagnosis import Ambiguity
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.settings import DiagnoseSettings
@@ -133,7 +133,7 @@ class DiagnosisPolicy:
         self._diagnoser.answer_by_rules(diagnosed, f"the rules answer: {NO_MODEL_REASON}")
         return f"the rules answer about {diagnosed.incident.component} (no model is set)"
 
-    def find_contest(self) -> tuple[str, Contest] | None:
+    def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
         """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
         against model, else two hypotheses of the rules."""
         if not self._pipeline.diagnosed:
@@ -141,10 +141,10 @@ class DiagnosisPolicy:
         run = self._diagnoser.run
         shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
         rules = shown or self._pipeline.diagnosed[-1]
-        contest = rules.diagnosis.contest
+        ambiguity = rules.diagnosis.ambiguity
         if run is not None and run.author != RULES_AUTHOR and shown is not None and run.diagnosis is not None:
-            contest = compare_diagnoses(rules.diagnosis, run.diagnosis) or contest
-        return None if contest is None else (rules.incident.id, contest)
+            ambiguity = compare_diagnoses(rules.diagnosis, run.diagnosis) or ambiguity
+        return None if ambiguity is None else (rules.incident.id, ambiguity)
 
     def _ask_model(self, diagnosed: DiagnosedIncident) -> None:
         with use_correlation_id():

@@ -30,7 +30,7 @@ from console.observe.supervised_source import Tasks, clean_observation
 
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
-from .contests import DecidingTests
+from .deciding_tests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy
@@ -367,10 +367,10 @@ class Session:
 
     async def run_deciding_test(self) -> str:
         """Run the deciding test of the present contradiction, add its result to the timeline and return it."""
-        contested = self.policy.find_contest()
-        if contested is None:
+        ambiguous = self.policy.find_ambiguity()
+        if ambiguous is None:
             return "no two explanations contradict each other"
-        result = await self.deciding_tests.run_test(*contested)
+        result = await self.deciding_tests.run_test(*ambiguous)
         self.note(result)
         return result
 

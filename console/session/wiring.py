@@ -12,7 +12,7 @@ from console.settings import get_state_dir
 
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
-from .contests import DecidingTests
+from .deciding_tests import DecidingTests
 from .detection_timer import DetectionTiming
 from .diagnoser import PROMPTS_FOLDER, UNRECORDED_FOLDER, Diagnoser, ModelTools
 from .diagnosis_policy import DiagnosisPolicy

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from console.diagnose.narrative import compare_diagnoses, find_contest
+from console.diagnose.narrative import compare_diagnoses, find_ambiguity
 from console.diagnose.signatures import Signature, load_signatures
 from console.model.cluster import Cluster
-from console.model.diagnosis import Contest, Diagnosis, Hypothesis
+from console.model.diagnosis import Ambiguity, Diagnosis, Hypothesis
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.session.contests import run_deciding_test
+from console.session.deciding_tests import run_deciding_test
 
 
 def build_hypothesis(fault: str, component: str, p: float) -> Hypothesis:
@@ -18,17 +18,17 @@ def build_hypothesis(fault: str, component: str, p: float) -> Hypothesis:
 
 
 def test_two_that_exclude_each_other_carry_the_deciding_test() -> None:
-    contest = find_contest(
+    ambiguity = find_ambiguity(
         [
             build_hypothesis("pause", "tikv1", 0.6),
             build_hypothesis("partition", "tikv1", 0.35),
             build_hypothesis("unknown", "tikv1", 0.05),
         ]
     )
-    assert contest is not None
-    assert contest.between == ("pause of tikv1", "partition of tikv1")
-    assert contest.probe == "port"
-    assert "accepts a connection" in contest.test
+    assert ambiguity is not None
+    assert ambiguity.between == ("pause of tikv1", "partition of tikv1")
+    assert ambiguity.probe == "port"
+    assert "accepts a connection" in ambiguity.test
 
 
 @pytest.mark.parametrize(
@@ -43,8 +43,8 @@ def test_two_that_exclude_each_other_carry_the_deciding_test() -> None:
     ],
     ids=["nothing", "no rival", "unknown leads", "majority", "parts of a whole", "only doubt"],
 )
-def test_no_contest(ranked: list[Hypothesis]) -> None:
-    assert find_contest(ranked) is None
+def test_no_ambiguity(ranked: list[Hypothesis]) -> None:
+    assert find_ambiguity(ranked) is None
 
 
 def build_diagnosis(fault: str, component: str) -> Diagnosis:
@@ -52,9 +52,9 @@ def build_diagnosis(fault: str, component: str) -> Diagnosis:
 
 
 def test_rules_against_model() -> None:
-    contest = compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("disk-slow", "tikv1"))
-    assert contest is not None
-    assert contest.between == ("rules: pause of tikv1", "model: disk-slow of tikv1")
+    ambiguity = compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("disk-slow", "tikv1"))
+    assert ambiguity is not None
+    assert ambiguity.between == ("rules: pause of tikv1", "model: disk-slow of tikv1")
     assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("pause", "tikv1")) is None
     assert compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("unknown", "tikv1")) is None
 
@@ -67,8 +67,8 @@ async def test_every_signature_names_a_test_and_a_known_probe(signature: Signatu
         return ComponentDetails(name, "", ())
 
     async def run_probe(probe: str) -> str:
-        contest = Contest(("one", "another"), "tikv1", signature.confirm, probe)
-        return await run_deciding_test(contest, Cluster(), ComponentAddresses(), find_details)
+        ambiguity = Ambiguity(("one", "another"), "tikv1", signature.confirm, probe)
+        return await run_deciding_test(ambiguity, Cluster(), ComponentAddresses(), find_details)
 
     result = await run_probe(signature.probe)
     assert signature.confirm

@@ -7,14 +7,14 @@ import socket
 import pytest
 
 from console.model.cluster import Cluster, Store, StoreMetrics
-from console.model.diagnosis import Contest
+from console.model.diagnosis import Ambiguity
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.session.contests import run_deciding_test
+from console.session.deciding_tests import run_deciding_test
 
 
-def build_contest(probe: str) -> Contest:
-    return Contest(("pause of tikv1", "partition of tikv1"), "tikv1", "does its port accept", probe)
+def build_ambiguity(probe: str) -> Ambiguity:
+    return Ambiguity(("pause of tikv1", "partition of tikv1"), "tikv1", "does its port accept", probe)
 
 
 async def inspect(name: str) -> ComponentDetails:
@@ -25,7 +25,7 @@ async def inspect(name: str) -> ComponentDetails:
 
 async def run_test(probe: str, cluster: Cluster | None = None, directory: ComponentAddresses | None = None) -> str:
     return await run_deciding_test(
-        build_contest(probe), cluster or Cluster(), directory or ComponentAddresses(), inspect
+        build_ambiguity(probe), cluster or Cluster(), directory or ComponentAddresses(), inspect
     )
 
 

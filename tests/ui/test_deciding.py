@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from console.model.diagnosis import Contest
+from console.model.diagnosis import Ambiguity
 from console.model.view import View
 
 from . import fakes
@@ -15,8 +15,10 @@ def build_contradicting_view() -> View:
     view = fakes.build_diagnosed()
     assert view.diagnosis is not None
     assert view.diagnosis.diagnosis is not None
-    contest = Contest(("pause of tikv1", "partition of tikv1"), "tikv1", "does its own address answer a SYN?", "port")
-    found = replace(view.diagnosis.diagnosis, contest=contest)
+    ambiguity = Ambiguity(
+        ("pause of tikv1", "partition of tikv1"), "tikv1", "does its own address answer a SYN?", "port"
+    )
+    found = replace(view.diagnosis.diagnosis, ambiguity=ambiguity)
     return replace(view, diagnosis=replace(view.diagnosis, diagnosis=found))
 
 

@@ -110,8 +110,10 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
         if h.test:
             lines.append(f"- would settle it: {h.test}")
         message.append("\n".join([lines[0], "", *lines[1:]]))
-    contest = verdict.contest
-    decide = (Proposal("decide", f"runs that test: {contest.test}"),) if contest is not None and contest.probe else ()
+    ambiguity = verdict.ambiguity
+    decide = (
+        (Proposal("decide", f"runs that test: {ambiguity.test}"),) if ambiguity is not None and ambiguity.probe else ()
+    )
     return (
         [Fact("\n\n".join(message), format_live_source(f"{incident.id}, judged by rules"), decide)] if message else []
     )

@@ -115,9 +115,9 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     elif with_action and not verdict.is_over and verdict.action:
         commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
         text += f"\n\nWhat to do: {verdict.action}{commands}"
-    if verdict.contest is not None:
+    if verdict.ambiguity is not None:
         proposals.append(
-            Proposal("decide", f"runs a read-only test that tells {' from '.join(verdict.contest.between)}")
+            Proposal("decide", f"runs a read-only test that tells {' from '.join(verdict.ambiguity.between)}")
         )
     return Fact(
         text,

@@ -47,22 +47,22 @@ class OwnPorts:
         self._portless = set()
         claims = Counter(server.instance.status for server in servers)
         for server in doubted:
-            self._locate(server, is_contested=claims[server.instance.status] > 1)
+            self._locate(server, is_ambiguous=claims[server.instance.status] > 1)
         held = {self._status[s.instance.id] for s in servers if s.process in self._holders}
         for server in doubted:
             if server.process not in self._holders and self._status[server.instance.id] in held:
                 self._status[server.instance.id] = ""
 
-    def _locate(self, server: LocalServer, *, is_contested: bool) -> None:
+    def _locate(self, server: LocalServer, *, is_ambiguous: bool) -> None:
         """Find the ports on which a server really listens.
 
         Args:
-            is_contested: The command of another server names the same status port.
+            is_ambiguous: The command of another server names the same status port.
         """
         instance = server.instance
         sockets = _list_listening(server.process)
         if sockets is None:
-            self._status.setdefault(instance.id, "" if is_contested else instance.status)
+            self._status.setdefault(instance.id, "" if is_ambiguous else instance.status)
             return
         if listening := _find_bound(instance.listening or instance.dialled[0], sockets):
             self._listening[instance.id] = listening

@@ -108,7 +108,7 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
     )
     narrative = f"{headline} Reverted; watching for the recovery.{clients}"
-    return replace(cause.diagnosis, narrative=narrative, is_over=True, contest=None)
+    return replace(cause.diagnosis, narrative=narrative, is_over=True, ambiguity=None)
 
 
 def _choose_author(view: View) -> Diagnosis | None:
@@ -251,7 +251,7 @@ class DiagnosisView(Pane):
                 rows += action
             rows += [EMPTY_LINE, *_wrap_paragraph(run.text.rstrip(), columns, "dim", line(("model", "head")), 7)]
             action = [] if self.streaming else action
-        rows += action + self._build_contest(run, columns)
+        rows += action + self._build_ambiguity(run, columns)
         if diagnosis is not None and not self.streaming and self.shows_evidence:
             rows += build_hypotheses(diagnosis, columns)
         if run.note and not is_model:
@@ -310,20 +310,20 @@ class DiagnosisView(Pane):
             _wrap_paragraph(test, columns, "strong", line(("decide by", "head")), LABEL_WIDTH) if test else []
         )
 
-    def _build_contest(self, run: DiagnosisRun, columns: int) -> list[Line]:
-        """Return the contest between two hypotheses of one answer; a contest of two authors is shown above."""
-        contest = run.diagnosis.contest if run.diagnosis is not None else None
-        if contest is None:
+    def _build_ambiguity(self, run: DiagnosisRun, columns: int) -> list[Line]:
+        """Return the ambiguity between two hypotheses of one answer; an ambiguity of two authors is shown above."""
+        ambiguity = run.diagnosis.ambiguity if run.diagnosis is not None else None
+        if ambiguity is None:
             return []
-        question = f"{contest.between[0]} or {contest.between[1]}?"
+        question = f"{ambiguity.between[0]} or {ambiguity.between[1]}?"
         rows = [EMPTY_LINE, *_wrap_paragraph(question, columns, "warn", line(("undecided", "head")), LABEL_WIDTH)]
-        rows += _wrap_paragraph(contest.test, columns, "t", line(("decide by", "head")), LABEL_WIDTH)
+        rows += _wrap_paragraph(ambiguity.test, columns, "t", line(("decide by", "head")), LABEL_WIDTH)
         result = self.view.looks.get(run.incident, "")
         if result:
             rows += _wrap_paragraph(
                 result.partition("Found: ")[2] or result, columns, "t", line(("result", "head")), LABEL_WIDTH
             )
-        if contest.probe:
+        if ambiguity.probe:
             hint = " runs the test again" if result else " runs this read-only test"
             rows.append(line(*pad(EMPTY_LINE, LABEL_WIDTH), ("enter", "key"), (hint, "dim")))
         return rows

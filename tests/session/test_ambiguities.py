@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.diagnosis import Contest, Diagnosis
+from console.model.diagnosis import Ambiguity, Diagnosis
 from console.model.incident import Incident
-from console.session.contests import MIN_CONTEST_S, Contests
+from console.session.deciding_tests import MIN_AMBIGUITY_S, DecidingTestRunner
 
 CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 
@@ -13,21 +13,21 @@ CONTRADICTION = ("loss of tikv1", "latency of tikv1")
 def build_diagnosed_incident(
     between: tuple[str, str] | None = CONTRADICTION, probe: str = "port", over: float | None = None
 ) -> DiagnosedIncident:
-    contest = None if between is None else Contest(between, "tikv1", "ask its port", probe)
-    answer = Diagnosis("loss", "tikv1", 0.5, "", (), "", contest=contest)
+    ambiguity = None if between is None else Ambiguity(between, "tikv1", "ask its port", probe)
+    answer = Diagnosis("loss", "tikv1", 0.5, "", (), "", ambiguity=ambiguity)
     return DiagnosedIncident(Incident("i1", 1.0, 1.0, (), ("tikv1",), over), answer)
 
 
 def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> list[bool]:
-    contests = Contests()
-    return [contests.find_due([j], t, blind=blind) is not None for t, j in steps]
+    ambiguities = DecidingTestRunner()
+    return [ambiguities.find_due([j], t, blind=blind) is not None for t, j in steps]
 
 
 def test_what_stays_at_odds_is_looked_into_once() -> None:
     assert list_due(
         (0, build_diagnosed_incident()),
         (1, build_diagnosed_incident()),
-        (MIN_CONTEST_S, build_diagnosed_incident()),
+        (MIN_AMBIGUITY_S, build_diagnosed_incident()),
         (20, build_diagnosed_incident()),
     ) == [
         False,
@@ -39,7 +39,7 @@ def test_what_stays_at_odds_is_looked_into_once() -> None:
 
 def test_the_order_of_two_that_are_nearly_as_likely_changes_nothing() -> None:
     assert list_due(
-        (0, build_diagnosed_incident()), (MIN_CONTEST_S, build_diagnosed_incident(CONTRADICTION[::-1]))
+        (0, build_diagnosed_incident()), (MIN_AMBIGUITY_S, build_diagnosed_incident(CONTRADICTION[::-1]))
     ) == [
         False,
         True,
@@ -51,7 +51,7 @@ def test_a_doubt_that_was_settled_begins_anew() -> None:
         list_due(
             (0, build_diagnosed_incident()),
             (2, build_diagnosed_incident(None)),
-            (MIN_CONTEST_S, build_diagnosed_incident()),
+            (MIN_AMBIGUITY_S, build_diagnosed_incident()),
         )
         == [False] * 3
     )
@@ -59,10 +59,10 @@ def test_a_doubt_that_was_settled_begins_anew() -> None:
 
 def test_what_only_a_human_can_do_and_what_is_over_is_left_alone() -> None:
     for j in (build_diagnosed_incident(probe=""), build_diagnosed_incident(over=3.0)):
-        assert list_due((0, j), (MIN_CONTEST_S, j)) == [False, False]
+        assert list_due((0, j), (MIN_AMBIGUITY_S, j)) == [False, False]
 
 
 def test_from_the_data_plane_alone_the_engine_is_not_asked() -> None:
-    steps = ((0, build_diagnosed_incident(probe="state")), (MIN_CONTEST_S, build_diagnosed_incident(probe="state")))
+    steps = ((0, build_diagnosed_incident(probe="state")), (MIN_AMBIGUITY_S, build_diagnosed_incident(probe="state")))
     assert list_due(*steps, blind=True) == [False, False]
     assert list_due(*steps) == [False, True]

@@ -9,7 +9,7 @@ from typing import Any
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.cluster import Cluster, Probe
-from console.model.diagnosis import Contest
+from console.model.diagnosis import Ambiguity
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe import probe
@@ -26,29 +26,29 @@ _SHOWN_MEANS = {
     "wait_s": ("wait_n", "wait for a thread"),
     "grpc_s": ("grpc_n", "request"),
 }
-MIN_CONTEST_S = 3.0  # evidence of the first seconds settles most contradictions
+MIN_AMBIGUITY_S = 3.0  # evidence of the first seconds settles most contradictions
 MAX_RESULTS = 50
 ENGINE_PROBES = ("state", "log")  # probes that read the engine, which data-plane mode must not do
 
 
 async def run_deciding_test(
-    contest: Contest, cluster: Cluster, directory: ComponentAddresses, details: DetailsReader
+    ambiguity: Ambiguity, cluster: Cluster, directory: ComponentAddresses, details: DetailsReader
 ) -> str:
     """Run the probe of a contradiction and return one line of result. It never uses the injector, and only reads."""
-    name = contest.component.split(",")[0]
-    if contest.probe == "state":
+    name = ambiguity.component.split(",")[0]
+    if ambiguity.probe == "state":
         result = await _read_state(name, details)
-    elif contest.probe == "log":
+    elif ambiguity.probe == "log":
         result = await _read_log(name, details)
-    elif contest.probe == "port":
+    elif ambiguity.probe == "port":
         result = await _probe_port(name, directory)
-    elif contest.probe == "metrics":
+    elif ambiguity.probe == "metrics":
         result = _describe_metrics(name, cluster)
-    elif contest.probe == "pd":
+    elif ambiguity.probe == "pd":
         result = _describe_pd(cluster)
     else:
         result = "please run this test yourself: the console has no probe for it"
-    return clean_line(f"{' or '.join(contest.between)}? {contest.test}. Found: {result}", 600)
+    return clean_line(f"{' or '.join(ambiguity.between)}? {ambiguity.test}. Found: {result}", 600)
 
 
 async def _read_state(name: str, details: DetailsReader) -> str:
@@ -105,7 +105,7 @@ def _is_answering(seen: Probe) -> bool:
 
 
 @dataclass(slots=True)
-class Contests:
+class DecidingTestRunner:
     """The tests that decide between two explanations of an incident, and their results."""
 
     results: dict[str, str] = field(default_factory=dict)  # one line of result of the deciding test, by incident
@@ -113,23 +113,28 @@ class Contests:
 
     def find_due(
         self, diagnosed: Iterable[DiagnosedIncident], now: float, *, blind: bool
-    ) -> tuple[str, Contest] | None:
-        """Return the next contradiction to test, with its incident: one that has lasted `MIN_CONTEST_S`, belongs to an
-        open incident and was never tested. At most one at a time."""
+    ) -> tuple[str, Ambiguity] | None:
+        """Return the next contradiction to test, with its incident: one that has lasted `MIN_AMBIGUITY_S`, belongs to
+        an open incident and was never tested. At most one at a time."""
         for j in diagnosed:
-            contest = j.diagnosis.contest
-            if contest is None or not contest.probe or j.incident.ended is not None or j.incident.id in self.results:
+            ambiguity = j.diagnosis.ambiguity
+            if (
+                ambiguity is None
+                or not ambiguity.probe
+                or j.incident.ended is not None
+                or j.incident.id in self.results
+            ):
                 self._since.pop(j.incident.id, None)
                 continue
-            if blind and contest.probe in ENGINE_PROBES:
+            if blind and ambiguity.probe in ENGINE_PROBES:
                 continue
-            between = frozenset(contest.between)
+            between = frozenset(ambiguity.between)
             previous = self._since.get(j.incident.id)
             if previous is None or previous[0] != between:
                 self._since[j.incident.id] = (between, now)
-            elif now - previous[1] >= MIN_CONTEST_S:
+            elif now - previous[1] >= MIN_AMBIGUITY_S:
                 self.record_result(j.incident.id, "looking")
-                return j.incident.id, contest
+                return j.incident.id, ambiguity
         return None
 
     def record_result(self, incident: str, result: str) -> None:
@@ -153,23 +158,23 @@ class DecidingTests:
         self._details = details
         self._changed = changed
         self._start_task = start_task
-        self._contests = Contests()
+        self._ambiguities = DecidingTestRunner()
 
     @property
     def results(self) -> dict[str, str]:
         """One line of result by incident."""
-        return self._contests.results
+        return self._ambiguities.results
 
     def start_due_test(self, now: float) -> None:
         """Start the test of a contradiction that has lasted long enough, if there is one."""
         recent = self._pipeline.diagnosed[-MAX_RECENT_INCIDENTS:]
-        due = self._contests.find_due(recent, now, blind=self._pipeline.detection.blind)
+        due = self._ambiguities.find_due(recent, now, blind=self._pipeline.detection.blind)
         if due is not None:
             self._start_task(f"deciding test {due[0]}", self.run_test(*due))
 
-    async def run_test(self, incident: str, contest: Contest) -> str:
+    async def run_test(self, incident: str, ambiguity: Ambiguity) -> str:
         """Run the test of one contradiction, store its result for the incident and return it."""
-        result = await run_deciding_test(contest, self._pipeline.cluster, self._directory, self._details)
-        self._contests.record_result(incident, result)
+        result = await run_deciding_test(ambiguity, self._pipeline.cluster, self._directory, self._details)
+        self._ambiguities.record_result(incident, result)
         self._changed()
         return result
