@@ -24,7 +24,7 @@ from console.model.quantity import parse_quantity
 from console.model.text import clean_line, clean_structure, describe_not_found
 from console.settings import SettingsError, get_state_dir, load_settings
 
-from .slips import RenamedOption
+from .argument_aliases import RenamedOption
 
 if TYPE_CHECKING:
     from console.model.cluster import Cluster

@@ -20,8 +20,8 @@ from console.sim.evaluate import record_score
 from console.sim.evaluate.record_score import RecordScore
 from console.sim.scenarios import load_scenarios
 
+from .argument_aliases import RenamedOption
 from .common import CommandError, Number, build_options, emit_json, run_async
-from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.sim.evaluate.eval_case import EvalCase

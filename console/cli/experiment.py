@@ -32,7 +32,7 @@ from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.session.options import Options
 from console.settings import get_state_dir
-from console.storage import StorageError, runs_begun
+from console.storage import StorageError, started_runs
 from console.storage.database import DATABASE_FILE
 from console.storage.runs import find_run
 
@@ -352,7 +352,7 @@ def _print_stored_report(results: Results, run_id: str, as_json: bool) -> int:
 
 
 def _build_no_report_failure(run_id: str) -> CommandError:
-    begun_run = run_async(query_database(lambda db: runs_begun.find_begun_run(db, run_id)))
+    begun_run = run_async(query_database(lambda db: started_runs.find_begun_run(db, run_id)))
     if begun_run is None:
         return CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
     record = f"; its flight record: {begun_run.place.record}" if begun_run.place.record else ""

@@ -12,9 +12,9 @@ from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
 from console.reports.run_comparison import to_markdown
 from console.session.run_reports import Reports
-from console.storage import runs_begun
+from console.storage import started_runs
 from console.storage.runs import StoredRun, list_runs
-from console.storage.runs_begun import BegunRun
+from console.storage.started_runs import BegunRun
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
 
@@ -53,7 +53,7 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
     ended = run_async(list_stored_runs())
-    unfinished = run_async(query_database(runs_begun.list_unfinished_runs))
+    unfinished = run_async(query_database(started_runs.list_unfinished_runs))
     rows: list[StoredRun | BegunRun] = sorted([*ended, *unfinished], key=lambda r: -r.began_wall)
     if as_json:
         emit_json([_convert_begun_run(r) if isinstance(r, BegunRun) else _convert_stored_run(r) for r in rows])

@@ -23,6 +23,7 @@ from console.model.text import clean_line, describe_not_found
 from console.session.options import Options
 from console.storage.database import DATABASE_FILE
 
+from .argument_aliases import RenamedOption
 from .common import (
     ClusterCommand,
     CommandError,
@@ -42,7 +43,6 @@ from .common import (
 )
 from .completion import KIND, TARGET
 from .injections import format_outcome, to_data
-from .slips import RenamedOption
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:

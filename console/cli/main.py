@@ -18,7 +18,7 @@ from console.model.own_process import pause_garbage_collection
 from console.model.text import clean_line, find_nearest, register_environment_secrets
 from console.settings import get_state_dir
 
-from .slips import correct_order, describe_misplaced
+from .argument_aliases import correct_order, describe_misplaced
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
 
 IN_EXTRA = ""  # the table of the extras has the place

@@ -13,16 +13,16 @@ from tempfile import TemporaryDirectory
 import click
 
 from console.model.exit_codes import ExitCode
-from console.reports import weekly_letter
-from console.reports.kept_figures import DEMO_TYPE, format_kpi_table, load_period_figures
+from console.reports import weekly_email
 from console.reports.markup import format_plain_text
+from console.reports.period_figures import DEMO_TYPE, format_kpi_table, load_period_figures
 from console.reports.period_report import build_period_report, draw_plot
-from console.reports.weekly_letter import load_week_context
+from console.reports.weekly_email import load_week_context
 
+from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
 from .experiment_runs import list_stored_runs
 from .result_output import find_route, send_report
-from .slips import RenamedOption
 
 _SECONDS_BY_UNIT = {"h": 3600.0, "d": 86400.0, "w": 604800.0}
 MAX_WINDOW_S = 3660 * 86400.0
@@ -163,10 +163,10 @@ def write_weekly_letter(output: str | None, route: str | None, simulated: bool, 
     context = run_async(query_database(lambda db: load_week_context(db, week, mode)))
     before = week.list_outages_between(since - 7 * DAY_S, since)
     if output is None and route is None and _has_terminal():
-        click.echo(f"{weekly_letter.build_subject(week)}\n")
-        click.echo(format_plain_text(weekly_letter.build_text(week, before, context)), nl=False)
+        click.echo(f"{weekly_email.build_subject(week)}\n")
+        click.echo(format_plain_text(weekly_email.build_text(week, before, context)), nl=False)
     elif output is not None or route is None:
-        letter = weekly_letter.build_letter(week, earlier=before, context=context).as_bytes()
+        letter = weekly_email.build_letter(week, earlier=before, context=context).as_bytes()
         if output in (None, "-"):
             click.echo(letter.decode(), nl=False)
         else:
@@ -174,10 +174,10 @@ def write_weekly_letter(output: str | None, route: str | None, simulated: bool, 
             click.echo(output)
     if route is not None:
         with TemporaryDirectory() as folder:
-            picture = Path(folder, weekly_letter.PICTURE_NAME)
+            picture = Path(folder, weekly_email.PICTURE_NAME)
             picture.write_text(draw_plot(week.outages, week.since, week.until), encoding="utf-8")
             send_report(
-                route, weekly_letter.build_subject(week), weekly_letter.build_text(week, before, context), [picture]
+                route, weekly_email.build_subject(week), weekly_email.build_text(week, before, context), [picture]
             )
     return ExitCode.OK
 

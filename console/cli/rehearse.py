@@ -13,6 +13,7 @@ from console.model.text import clean_line
 from console.session.options import Options
 from console.storage import Database, StorageError
 
+from .argument_aliases import RenamedOption
 from .common import (
     ClusterCommand,
     CommandError,
@@ -27,7 +28,6 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, load_experiment
-from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep

@@ -12,6 +12,7 @@ from console.model.exit_codes import ExitCode
 from console.model.theme_names import THEME_NAMES
 from console.settings import get_state_dir
 
+from .argument_aliases import RenamedOption
 from .common import (
     CommandError,
     Number,
@@ -25,7 +26,6 @@ from .common import (
     wait_until_observed,
 )
 from .console_screen import require_terminal, show_console
-from .slips import RenamedOption
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi

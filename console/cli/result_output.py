@@ -89,7 +89,7 @@ def find_route(name: str) -> AlertRoute:
 
 def send_run_report(run: Run, options: Options) -> list[str]:
     """Send the report of a run that passed its mandatory gates to the routes for runs; return a message for each."""
-    from console.experiments.runs.handed_on import has_passed_mandatory_gates
+    from console.experiments.runs.follow_up import has_passed_mandatory_gates
     from console.reports.run_report import build_report
 
     if not (routes := _list_run_routes(options)):

@@ -22,8 +22,8 @@ from console.storage.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
 
+from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
-from .slips import RenamedOption
 
 STILL_INJECTED = "yes; the ticket names the fault after its revert"
 _json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")

@@ -18,10 +18,10 @@ from console.experiments.runs.verification import (
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
 from console.model.text import clean_line
-from console.storage import Database, audit, runs, runs_begun
+from console.storage import Database, audit, runs, started_runs
 from console.storage.labs import EMBEDDED_PREFIX, find_engine_url
 from console.storage.runs import StoredRun
-from console.storage.runs_begun import BegunRun
+from console.storage.started_runs import BegunRun
 
 from .common import (
     CommandError,
@@ -79,7 +79,7 @@ async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
 
 async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list[CheckResult]:
     run = await runs.find_run(db, run_id)
-    begun = await runs_begun.find_begun_run(db, run.id if run is not None else run_id)
+    begun = await started_runs.find_begun_run(db, run.id if run is not None else run_id)
     if run is None and begun is None:
         raise CommandError(f"no run {run_id!r}; `chaos-console experiment runs` lists them", ExitCode.USAGE)
     lines = await check_evidence(db, run, begun)

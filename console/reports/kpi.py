@@ -14,10 +14,10 @@ from console.model.listed_rows import Kpi, KpiResult
 from console.model.text import pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState, parse_lost_operations
 from console.model.vocabulary import Symptom
-from console.storage.diary import WatchedTime
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
 from console.storage.tickets import INJECTED_ENTRY
+from console.storage.watch_log import WatchedTime
 
 DOWN_SYMPTOMS = frozenset(
     (

@@ -31,8 +31,8 @@ from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use
 from console.tikv.tls import TlsError
 
 from .flight_recorder import Recording, remove_old_records
-from .keeper import LabSupervisor
 from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor
+from .lab_supervisor import LabSupervisor
 from .live import Session
 from .options import Options
 from .resources import SessionResources
@@ -75,9 +75,9 @@ async def open_on_lab(
         raise
     db = actor.db
     policy = actor.policy
-    keeper = LabSupervisor(actor, db)
+    supervisor = LabSupervisor(actor, db)
     if not options.read_only and not options.detached:
-        policy.read_only = await keeper.claim_lease()
+        policy.read_only = await supervisor.claim_lease()
         if policy.read_only and options.guest:
             policy.read_only = ""
             policy.owner = DETACHED_OWNER
@@ -101,7 +101,7 @@ async def open_on_lab(
         settings=options.settings,
         pipeline=DiagnosisPipeline(blind=options.blind),
         actor=actor,
-        keeper=keeper,
+        supervisor=supervisor,
         recording=recording,
         no_record_reason=unrecorded,
         db=db,

@@ -43,11 +43,11 @@ from .own_reads import ReadingSupervisor
 from .resources import SessionResources
 from .sinks import IncidentChanges, Sinks
 from .stuck_client import ClientRestarter
-from .ticket_keeper import TicketKeeper
+from .ticket_writer import TicketWriter
 from .timeline import Timeline
 from .verdict import find_earlier_start
-from .watch_diary import WatchDiary
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
+from .watch_log import WatchLog
 
 YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
@@ -67,7 +67,7 @@ class Session:
     tasks: Tasks
     timeline: Timeline
     sinks: Sinks
-    ticket_keeper: TicketKeeper
+    ticket_writer: TicketWriter
     sources: Sources
     reading: ReadingSupervisor
     usage: UsageHistory
@@ -100,9 +100,9 @@ class Session:
     async def start(self) -> None:
         """Revert what a crashed console left, then begin to observe."""
         self.operations.list_faults()
-        if self.resources.keeper is not None:
-            await self.resources.keeper.revert_leftovers(self)
-            self.tasks.start("keeper", self.resources.keeper.run(self))
+        if self.resources.supervisor is not None:
+            await self.resources.supervisor.revert_leftovers(self)
+            self.tasks.start("supervisor", self.resources.supervisor.run(self))
         self.sources.start()
         if not self.resources.is_short:
             self.tasks.start("reads", self.reading.run())
@@ -116,12 +116,12 @@ class Session:
             self.tasks.start("stuck client", self.stuck_client.run())
             self.tasks.start("preflight", self.operations.check_availability())  # it may start a helper container
         if self.resources.db is not None and self.resources.keeps_history:
-            self.tasks.start("tickets", self.ticket_keeper.run())
+            self.tasks.start("tickets", self.ticket_writer.run())
             self.tasks.start("repositories", self.repositories.run())
             self.tasks.start("unsent alerts", self.unsent_alerts.run())
-            self.tasks.start("diary", WatchDiary(self.resources, self.lookups.tickets.lab).run())
-        if self.resources.keeper is not None and not self.resources.embedded:
-            self.tasks.start("sweep", self.resources.keeper.keep_sweeping(self))
+            self.tasks.start("watch log", WatchLog(self.resources, self.lookups.tickets.lab).run())
+        if self.resources.supervisor is not None and not self.resources.embedded:
+            self.tasks.start("sweep", self.resources.supervisor.keep_sweeping(self))
 
     def emit(self, event: SessionEvent) -> None:
         """Pass an event to every sink."""
@@ -150,11 +150,11 @@ class Session:
         await self.policy.close()
         await self.tasks.close(CLEANUP_TIMEOUT_S)
         await self.sources.close()
-        await self.ticket_keeper.close()
+        await self.ticket_writer.close()
         if resources.actor is not None:
             await resources.actor.lab.close()
-        if resources.keeper is not None:
-            await resources.keeper.release_lease()
+        if resources.supervisor is not None:
+            await resources.supervisor.release_lease()
         if resources.recording is not None:
             resources.recording.close()
         for closer in resources.closers:
@@ -306,7 +306,7 @@ class Session:
             read_only_reason=resources.no_actor_reason if actor is None else actor.policy.read_only,
             disarmed=self._describe_disarming(),
             is_presented=self._is_presented,
-            journal=resources.keeper.journal_error if resources.keeper else "",
+            journal=resources.supervisor.journal_error if resources.supervisor else "",
             unsent_alert=self.unsent_alerts.message,
             injections=injections,
             limit=actor.policy.limit if actor else 0,

@@ -126,7 +126,7 @@ class KpiReader:
         """Return the figures of the last `days` days, each with its trend. Raises UnavailableError."""
         if self._db is None:
             raise UnavailableError("a record has no figures")
-        from console.reports.kept_figures import load_period_figures
+        from console.reports.period_figures import load_period_figures
 
         now = time.time()
         try:

@@ -21,7 +21,7 @@ from console.settings import Settings
 from console.storage import Database
 
 from .flight_recorder import Recording
-from .keeper import LabSupervisor
+from .lab_supervisor import LabSupervisor
 
 
 class Experiments(Protocol):
@@ -53,7 +53,7 @@ class SessionResources:
     pipeline: DiagnosisPipeline
     actor: Actor | None = None
     no_actor_reason: str = ""
-    keeper: LabSupervisor | None = None
+    supervisor: LabSupervisor | None = None
     recording: Recording | None = None
     no_record_reason: str = ""  # why there is no record although one was wanted
     db: Database | None = None

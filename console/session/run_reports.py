@@ -16,7 +16,7 @@ from console.storage import Database, StorageError, runs
 
 if TYPE_CHECKING:
     from console.storage.campaigns import StoredCampaign
-    from console.storage.runs_begun import BegunRun
+    from console.storage.started_runs import BegunRun
 
 MAX_LINES = 2000
 MAX_RUNS = 500
@@ -33,11 +33,11 @@ class Reports:
         if self._db is None:
             raise UnavailableError("a record holds no reports")
         from console.reports.run_comparison import build_entry
-        from console.storage import campaigns, runs, runs_begun
+        from console.storage import campaigns, runs, started_runs
 
         try:
             listed = [build_entry(r) for r in await runs.list_newest_runs(self._db, MAX_RUNS)]
-            listed += [_build_begun_entry(r) for r in await runs_begun.list_unfinished_runs(self._db)]
+            listed += [_build_begun_entry(r) for r in await started_runs.list_unfinished_runs(self._db)]
             listed += [_build_campaign_entry(c) for c in await campaigns.list_campaigns(self._db)]
         except StorageError as error:
             raise UnavailableError(str(error)) from error
@@ -64,15 +64,15 @@ class Reports:
     async def _describe_unfinished(self, db: Database, name: str) -> tuple[str, ...]:
         """Return the report of a campaign, or of a run that has not ended or never will."""
         from console.reports.campaign_report import build_report, load_campaign_record
-        from console.storage import runs_begun
+        from console.storage import started_runs
 
         campaign = await load_campaign_record(db, name)
         if campaign is not None:
             return _clean_lines(build_report(campaign))
-        unended = await runs_begun.find_begun_run(db, name)
+        unended = await started_runs.find_begun_run(db, name)
         if unended is None:
             return (f"no run {clean_line(name, 80)}",)
-        done = await runs_begun.list_injections(db, unended)
+        done = await started_runs.list_injections(db, unended)
         listed = [f"- {i.kind} on {i.component}: {i.state.value}" for i in done] or ["- nothing"]
         record = [f"Flight record: `{unended.place.record}`"] if unended.place.record else []
         head = [f"# {unended.experiment}", "", f"**{unended.status}**: {unended.why}.", "", "Injected:", ""]

@@ -25,7 +25,7 @@ from .own_reads import ReadingSupervisor
 from .resources import SessionResources
 from .sinks import LogSink, RecordSink, Sinks
 from .stuck_client import ClientRestarter
-from .ticket_keeper import TicketKeeper
+from .ticket_writer import TicketWriter
 from .tickets import Tickets
 from .timeline import Timeline
 from .watch_feeds import RepositoryFeed, UnsentAlertFeed
@@ -43,8 +43,8 @@ def build_session(resources: SessionResources) -> Session:
     timeline = Timeline()
     sinks = Sinks(timeline, LogSink(), changed=changes.note_change)
     tickets = Tickets.create(resources)
-    ticket_keeper = TicketKeeper(resources, tickets, lambda: pipeline.diagnosed, sinks.emit)
-    sinks.add_sink(ticket_keeper)
+    ticket_writer = TicketWriter(resources, tickets, lambda: pipeline.diagnosed, sinks.emit)
+    sinks.add_sink(ticket_writer)
     _connect_recording(resources, sinks)
 
     # Observing
@@ -94,7 +94,7 @@ def build_session(resources: SessionResources) -> Session:
         inspector.inspect_component,
         prompts=get_state_dir() / PROMPTS_FOLDER / (record.path.stem if record is not None else UNRECORDED_FOLDER),
         look=tools.run_tool,
-        earlier=ticket_keeper.describe_earlier_tickets,
+        earlier=ticket_writer.describe_earlier_tickets,
         audit=actor.record_action if actor is not None else None,
         changes=repositories.list_changes_before,
     )
@@ -108,7 +108,7 @@ def build_session(resources: SessionResources) -> Session:
         tasks=tasks,
         timeline=timeline,
         sinks=sinks,
-        ticket_keeper=ticket_keeper,
+        ticket_writer=ticket_writer,
         sources=sources,
         reading=ReadingSupervisor(resources, sources, feed),
         usage=usage,

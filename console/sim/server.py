@@ -245,7 +245,7 @@ class SimServer:
         ports = Ports(world, clock, direct=bool(self._subnet), tls=self._tls)
         doors: list[PortListener] = []
         servers: list[web.Server] = []
-        keeper: asyncio.Task[None] | None = None
+        clock_task: asyncio.Task[None] | None = None
         try:
             ports.open_all()
             _spread_containers(world, self._hosts)
@@ -257,29 +257,29 @@ class SimServer:
             docker_host = " ".join(address for address, _ in sockets)
             model = self._serve_http(self.model.handle, servers, doors)
             kubeconfig = self._serve_kube(world, clock, servers, doors) if self._has_kube else ""
-            keeper = asyncio.create_task(clock.advance_forever())
+            clock_task = asyncio.create_task(clock.advance_forever())
             self._ready.set_result(self._build_addresses(world, docker_host, model, kubeconfig))
             stopped = asyncio.create_task(self._stop.wait())
-            await asyncio.wait({stopped, keeper}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({stopped, clock_task}, return_when=asyncio.FIRST_COMPLETED)
             stopped.cancel()
             for _, unix in sockets:
                 await close_listener(unix)
-            if keeper.done():
-                keeper.result()
+            if clock_task.done():
+                clock_task.result()
         finally:
-            await self._shut_down(ports, doors, servers, keeper)
+            await self._shut_down(ports, doors, servers, clock_task)
 
     async def _shut_down(
         self,
         ports: Ports,
         doors: list[PortListener],
         servers: list[web.Server],
-        keeper: asyncio.Task[None] | None,
+        clock_task: asyncio.Task[None] | None,
     ) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_DEADLINE_S / 2):
-                if keeper is not None:
-                    keeper.cancel()
+                if clock_task is not None:
+                    clock_task.cancel()
                 await ports.close()
                 for door in doors:
                     door.close()

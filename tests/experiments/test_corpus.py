@@ -1,5 +1,5 @@
 """Compare the console with the released `chaos` on small files: validity, status, deviation, and the order in which
-activities and controls were called, which the modules of `corpus/` write to a diary."""
+activities and controls were called, which the modules of `corpus/` write to a watch log."""
 
 from __future__ import annotations
 
@@ -101,23 +101,23 @@ REVERT_NAME = "put back"  # the console's own revert, which the journal of `chao
 
 
 async def run_with_chaos(file: Path, folder: Path, *options: str) -> tuple[dict[str, Any], list[str]]:
-    """Run the released command and return its journal and diary."""
-    diary, path = folder / "theirs", folder / "journal.json"
+    """Run the released command and return its journal and watch log."""
+    watch_log, path = folder / "theirs", folder / "journal.json"
     process = await asyncio.create_subprocess_exec(
         str(CHAOS_COMMAND), "--no-version-check", "run", "--journal-path", str(path), *options, str(file), cwd=folder,
-        env={**os.environ, "DIARY": str(diary)}, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
+        env={**os.environ, "DIARY": str(watch_log)}, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
     out, _ = await process.communicate()
     assert path.exists(), out.decode()
-    return json.loads(path.read_text()), read_lines(diary)
+    return json.loads(path.read_text()), read_lines(watch_log)
 
 
 async def run_with_console(
     file: Path, folder: Path, monkeypatch: pytest.MonkeyPatch, **asked: Any
 ) -> tuple[Run, list[str]]:
-    """Run the file with the console and return the run and its diary."""
-    diary = folder / "ours"
-    monkeypatch.setenv("DIARY", str(diary))
+    """Run the file with the console and return the run and its watch log."""
+    watch_log = folder / "ours"
+    monkeypatch.setenv("DIARY", str(watch_log))
     document = read_document(file)
     experiment = check_experiment(document, asked)
     assert isinstance(experiment, Experiment), experiment
@@ -129,11 +129,11 @@ async def run_with_console(
         course = await Execution(experiment, world, lambda what, said: None).run()
     finally:
         await world.toolkit.close()
-    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "again")), read_lines(diary)
+    return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "again")), read_lines(watch_log)
 
 
-def read_lines(diary: Path) -> list[str]:
-    return diary.read_text().splitlines() if diary.exists() else []
+def read_lines(watch_log: Path) -> list[str]:
+    return watch_log.read_text().splitlines() if watch_log.exists() else []
 
 
 async def run_with_both(
@@ -148,9 +148,9 @@ async def run_with_both(
     return run, ours, theirs
 
 
-def remove_repeats(diary: list[str]) -> list[str]:
+def remove_repeats(watch_log: list[str]) -> list[str]:
     """Return each line once: some activities are repeated as often as time allows."""
-    return [line for n, line in enumerate(diary) if line not in diary[:n]]
+    return [line for n, line in enumerate(watch_log) if line not in watch_log[:n]]
 
 
 @pytest.mark.parametrize("path", VALID_FILES, ids=lambda p: p.stem)

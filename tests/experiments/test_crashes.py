@@ -85,8 +85,8 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
     reverted = OrderedEnd("tikv1", 0.0, session.now(), revert_began=unordered[0].t - 0.001)
     assert await session.list_crashes(0.0, [reverted], allows_kills=False) == unordered
 
-    await session.ticket_keeper.write_tickets(last=True)
-    alike = await tickets.find_similar_tickets(session.resources.db, session.ticket_keeper.lab, "tikv1", "crashed")
+    await session.ticket_writer.write_tickets(last=True)
+    alike = await tickets.find_similar_tickets(session.resources.db, session.ticket_writer.lab, "tikv1", "crashed")
     (ticket,) = (t for t in alike if t.symptom == "crashed")
     assert any(line.startswith("log of tikv1: ") and "[FATAL]" in line for line in ticket.evidence)
 

@@ -12,7 +12,7 @@ import yaml
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment
-from console.storage import Database, runs_begun
+from console.storage import Database, started_runs
 from console.storage.leases import ProcessIdentity, identify_this_process
 
 from .served import build_short_experiment, serve_cluster, wait_until
@@ -70,13 +70,13 @@ def load_short_experiment() -> Experiment:
 )
 async def test_whether_a_run_is_under_way(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:
     db = await Database.open(tmp_path / "console.db")
-    place = runs_begun.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
-    await runs_begun.add_begun_run(db, "r1", load_short_experiment(), place, 1.0, "/nowhere")
+    place = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
+    await started_runs.add_begun_run(db, "r1", load_short_experiment(), place, 1.0, "/nowhere")
     await db.execute("UPDATE runs_begun SET pid=?, process=?, boot=?", (process.pid, process.start, process.boot))
-    (found,) = await runs_begun.list_unfinished_runs(db)
+    (found,) = await started_runs.list_unfinished_runs(db)
     assert (found.process.alive, found.status) == (alive, "RUNNING" if alive else "INTERRUPTED")
-    await runs_begun.record_failure(db, "r1", "interrupted")
-    (found,) = await runs_begun.list_unfinished_runs(db)
+    await started_runs.record_failure(db, "r1", "interrupted")
+    (found,) = await started_runs.list_unfinished_runs(db)
     assert (found.status, found.why) == ("INTERRUPTED", "interrupted")
-    assert found == await runs_begun.find_begun_run(db, "r")
+    assert found == await started_runs.find_begun_run(db, "r")
     await db.close()

@@ -11,15 +11,15 @@ import pytest
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import Ticket, TicketEntry, TicketState, format_end
-from console.reports.kept_figures import count_people
 from console.reports.kpi import calculate_kpis, list_outages
+from console.reports.period_figures import count_people
 from console.storage.audit import append
 from console.storage.audit_rows import LoginHour, list_login_hours
 from console.storage.database import open_database
-from console.storage.diary import WatchedTime
 from console.storage.drill_attempts import Attempt
 from console.storage.fault_times import FaultTime
 from console.storage.runs import StoredRun
+from console.storage.watch_log import WatchedTime
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S

@@ -1,6 +1,6 @@
 """Test the share of drills that are passed again."""
 
-from console.reports.kept_figures import count_people
+from console.reports.period_figures import count_people
 from console.storage.drill_attempts import Attempt
 
 

@@ -17,7 +17,7 @@ from console.model.experiment import Run
 from console.model.session_api import UnavailableError
 from console.reports.run_comparison import is_beyond_noise, to_markdown
 from console.session.run_reports import Reports
-from console.storage import Database, campaigns, runs, runs_begun
+from console.storage import Database, campaigns, runs, started_runs
 from console.storage.campaigns import StoredCampaign
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
@@ -136,9 +136,9 @@ def test_from_the_command_line(
 async def test_a_run_that_never_ended_and_a_campaign_are_listed_and_told(tmp_path: Path) -> None:
     """A run is listed as soon as it has begun, whatever its end."""
     db, good, bad = await store_two_runs(tmp_path)
-    place = runs_begun.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")
-    await runs_begun.add_begun_run(db, "r9", good.experiment, place, 300.0, str(tmp_path / "r9"))
-    await runs_begun.record_failure(db, "r9", "the process was ended")
+    place = started_runs.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")
+    await started_runs.add_begun_run(db, "r9", good.experiment, place, 300.0, str(tmp_path / "r9"))
+    await started_runs.record_failure(db, "r9", "the process was ended")
     planned = Campaign("Every night", "", (CampaignItem("n-1", {}, good.experiment),), Budget(), (), "c.yaml")
     where = ("lab", "SIMULATED", "lab1")
     stored = StoredCampaign(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from console.model.listed_rows import KpiResult
-from console.reports.kept_figures import measure_answers, measure_service, select_quiet_minutes
-from console.storage.diary import AnswerTime, ClientMinute
+from console.reports.period_figures import measure_answers, measure_service, select_quiet_minutes
 from console.storage.fault_times import FaultTime
+from console.storage.watch_log import AnswerTime, ClientMinute
 
 HOUR_S = 3600.0
 

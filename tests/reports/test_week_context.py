@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from console.model.ticket import TicketState
-from console.reports.kept_figures import PeriodFigures
-from console.reports.weekly_letter import WEEK_S, WeekContext, build_text
-from console.storage.diary import WatchedTime
+from console.reports.period_figures import PeriodFigures
+from console.reports.weekly_email import WEEK_S, WeekContext, build_text
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
+from console.storage.watch_log import WatchedTime
 from tests.ui.fakes import build_ticket
 
 

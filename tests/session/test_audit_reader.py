@@ -10,8 +10,8 @@ import pytest
 from console.model.listed_rows import KpiResult
 from console.model.session_api import UnavailableError
 from console.session.lookups import DAY_S, AuditReader, KpiReader
-from console.storage import Database, audit, diary
-from console.storage.diary import WatchedTime
+from console.storage import Database, audit, watch_log
+from console.storage.watch_log import WatchedTime
 
 
 async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_path: Path) -> None:
@@ -42,7 +42,7 @@ async def test_where_there_is_no_log_to_be_shown_it_says_why() -> None:
 
 async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Path) -> None:
     db, now = await Database.open(tmp_path / "console.db"), time.time()
-    await diary.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
+    await watch_log.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(14)
     uptime = next(k for k in kpis if k.name == "uptime tikv0")
     assert (uptime.value, uptime.result) == (100.0, KpiResult.PASS)

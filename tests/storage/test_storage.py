@@ -16,7 +16,6 @@ import pytest
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit
-from console.storage.diary import list_minutes
 from console.storage.journal import Journal, OvertakenError
 from console.storage.labs import (
     EMBEDDED_PREFIX,
@@ -35,6 +34,7 @@ from console.storage.leases import (
     release_lease,
 )
 from console.storage.migrations import MIGRATION_STEPS
+from console.storage.watch_log import list_minutes
 from tests.faults.journal_file import list_steps
 
 

@@ -50,12 +50,12 @@ from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.session.live import Session
-from console.storage import Database, audit, runs, runs_begun
+from console.storage import Database, audit, runs, started_runs
 from console.tikv.canary import Canary
 from console.tikv.cluster_identity import request_cluster_id
 
 from .evidence import collect_evidence, read_versions
-from .handed_on import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
+from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .run_load import needs_own_load, start_own_load
 
 FRESH_DATA_TIMEOUT_S = 20.0
@@ -238,7 +238,7 @@ async def run_experiment(
     began = time.time()
     run_id = run_id or create_run_id(began)
     folder = home / "experiments" / run_id
-    await runs_begun.add_begun_run(db, run_id, experiment, _build_location(session), began, str(folder))
+    await started_runs.add_begun_run(db, run_id, experiment, _build_location(session), began, str(folder))
     try:
         context = SessionContext(session, experiment, watched_since)
         try:
@@ -253,15 +253,15 @@ async def run_experiment(
             await context.close_toolkit()
     except BaseException as error:
         why = "interrupted" if isinstance(error, asyncio.CancelledError) else f"{type(error).__name__}: {error}"
-        await runs_begun.record_failure(db, run_id, clean_line(why, 300))
+        await started_runs.record_failure(db, run_id, clean_line(why, 300))
         raise
 
 
-def _build_location(session: Session) -> runs_begun.RunLocation:
+def _build_location(session: Session) -> started_runs.RunLocation:
     resources = session.resources
     assert resources.actor is not None, "an experiment needs something to act through"
     record = str(resources.recording.path) if resources.recording else ""
-    return runs_begun.RunLocation(
+    return started_runs.RunLocation(
         resources.project, resources.mode.value, resources.actor.lab.id, resources.actor.policy.owner, record
     )
 

@@ -20,10 +20,10 @@ from console.model.component_health import ComponentHealth, Condition, evaluate_
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
-from console.storage import Database, audit, runs_begun
+from console.storage import Database, audit, started_runs
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
-from console.storage.runs_begun import BegunRun
+from console.storage.started_runs import BegunRun
 
 REPORT_FILES = ("report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg")
 UNHEALTHY_PEERS = ("miss-peer", "down-peer", "offline-peer")
@@ -66,7 +66,7 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
 async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | None) -> CheckResult:
     if begin is None:
         return CheckResult("injections", None, "the run is too old to be linked to its injections")
-    injections = await runs_begun.list_injections(db, begin, run.ended_wall if run is not None else 1e12)
+    injections = await started_runs.list_injections(db, begin, run.ended_wall if run is not None else 1e12)
     live = [i for i in injections if i.state.live]
     if live:
         still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.value}" for i in live)

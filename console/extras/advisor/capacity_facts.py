@@ -14,8 +14,8 @@ from console.model.diagnosis import Proposal
 from console.model.measures import measure_baseline_ops
 from console.model.quantity import format_size, parse_size
 from console.model.text import join_words, pluralize
-from console.storage import StorageError, diary, runs
-from console.storage.diary import StoreSpace
+from console.storage import StorageError, runs, watch_log
+from console.storage.watch_log import StoreSpace
 
 from .fact import AdviceRequest, Fact, format_list, format_live_source
 
@@ -55,7 +55,9 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
     if db is None:
         return [Fact("Growth is recorded only by sessions with a database, and this one has none.", "store space")]
     try:
-        kept_rows = await diary.list_space_since(db, request.sources.lab, int(time.time() // 3600) - TREND_DAYS * 24)
+        kept_rows = await watch_log.list_space_since(
+            db, request.sources.lab, int(time.time() // 3600) - TREND_DAYS * 24
+        )
     except StorageError as error:
         return [Fact(f"Growth cannot be read: {error}.", "store space")]
     by_store = defaultdict[str, list[StoreSpace]](list)

@@ -12,7 +12,7 @@ from console.model.text import clean_block, clean_line
 from .example_index import OUTSIDE_TOPIC, split_words
 from .fact import AdviceRequest, Fact
 from .grounding import is_possible, remove_duplicates
-from .kept_facts import search_records
+from .history_facts import search_records
 from .live_facts import describe_unknown_components
 from .prompts import AdviceMode, AnswerSection
 from .topic_choice import choose_topic, find_page, narrow_request

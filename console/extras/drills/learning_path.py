@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from console.extras.synthesis import notary
+from console.extras.synthesis import checksums
 from console.model.data_folder import make_private_folder, refuse_link
 from console.model.text import escape_markdown, format_table_head, format_utc, format_utc_date
 from console.storage import Database
@@ -52,10 +52,10 @@ async def write_certificate(db: Database, home: Path, user: str, page: str, leve
         make_private_folder(home / CERTIFICATE_FOLDER) / f"{name}-{time.strftime('%Y%m%d', time.gmtime())}"
     )
     path = folder / PAGE_FILE
-    sums = folder / notary.SUMS_FILE
+    sums = folder / checksums.SUMS_FILE
     refuse_link(path).write_text(page, encoding="utf-8")
-    refuse_link(sums).write_text(notary.build_sums([path], folder), encoding="utf-8")
-    await notary.seal_session(db, user, folder.name, sums, path)
+    refuse_link(sums).write_text(checksums.build_sums([path], folder), encoding="utf-8")
+    await checksums.seal_session(db, user, folder.name, sums, path)
     return path
 
 
@@ -66,7 +66,7 @@ async def find_changes(db: Database, path: Path) -> list[str]:
         path: Of the page.
     """
     folder = path.parent
-    return await notary.find_changes(db, folder.name, folder / notary.SUMS_FILE, folder / PAGE_FILE, folder)
+    return await checksums.find_changes(db, folder.name, folder / checksums.SUMS_FILE, folder / PAGE_FILE, folder)
 
 
 @dataclass(frozen=True, slots=True)

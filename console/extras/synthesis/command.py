@@ -12,7 +12,7 @@ from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
-from console.extras.synthesis import local_reader, model_reader, notary, steps
+from console.extras.synthesis import checksums, local_reader, model_reader, steps
 from console.extras.synthesis.claim import Contradiction
 from console.extras.synthesis.decision_record import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
@@ -138,7 +138,7 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
     """Compare a session's files with their seal; exit 1 if a byte has changed."""
     files = _create_session_files(session, out)
     wrong = run_async(
-        query_database(lambda db: notary.find_changes(db, session, files.sums, files.summary, files.folder))
+        query_database(lambda db: checksums.find_changes(db, session, files.sums, files.summary, files.folder))
     )
     if as_json:
         emit_json({"session": session, "whole": not wrong, "wrong": wrong})

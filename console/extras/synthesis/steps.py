@@ -27,11 +27,11 @@ from console.storage import Database
 from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
 
+from . import checksums, run_claims, text_claims
 from . import decision_record as cognitive_map
-from . import notary, run_claims, text_claims
+from .checksums import SUMS_FILE
 from .claim import Contradiction, Statement, split_statements
 from .decision_record import NONE_STATED, Decision, build_differences, find_decisions, read_run_decision, to_yaml
-from .notary import SUMS_FILE
 
 _NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 MAX_ABSTRACT_LENGTH = 1000  # characters
@@ -199,7 +199,7 @@ def notarize_files(files: SessionFiles, more: Sequence[Path] = ()) -> list[str]:
     Raises OSError, ValueError.
     """
     existing = [p for p in files.artefacts if p.exists()]
-    text = notary.build_sums([*existing, *more], files.folder)
+    text = checksums.build_sums([*existing, *more], files.folder)
     files.write_file(files.sums, text)
     return text.splitlines()
 
@@ -253,7 +253,7 @@ async def seal_files(
     counts = {CONTRADICTIONS_FOUND: len(found), CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in found)}
     parts = (record.topic, *record.decision, *(c.about for c in found), *record.open_questions)
     abstract = redact_secrets("; ".join(parts))[:MAX_ABSTRACT_LENGTH]
-    await notary.seal_session(db, who, files.session, files.sums, files.summary, abstract=abstract, **counts)
+    await checksums.seal_session(db, who, files.session, files.sums, files.summary, abstract=abstract, **counts)
 
 
 def choose_session_name(topic: str) -> str:

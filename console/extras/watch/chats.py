@@ -24,7 +24,7 @@ from console.settings import Settings
 from console.storage import StorageError
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
-from console.storage.diary import CHAT_SERVICE, AnswerTime, record_answer_time
+from console.storage.watch_log import CHAT_SERVICE, AnswerTime, record_answer_time
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
 from .chat.discord import Discord
@@ -99,7 +99,7 @@ def build_chat_context(
     """Create the context that the commands of every chat share."""
 
     async def read_figures() -> str:
-        from console.reports.kept_figures import load_period_figures
+        from console.reports.period_figures import load_period_figures
 
         until = time.time()
         db = session.resources.db

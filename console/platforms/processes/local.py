@@ -32,8 +32,8 @@ from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.tls import TlsAccess
 
 from . import discovery, lab, launch, membership
-from .census import Census
 from .discovery import LocalServer, ServerSpec
+from .local_inventory import LocalInventory
 from .process_watch import ExitStatus, OomCounter, ProcessWatch, ShutdownLog, read_status
 from .roster import remove_secrets
 from .shell import DEADLINE_S, Shell
@@ -87,13 +87,13 @@ class LocalLab(lab.ProcessLab):
         self.cluster_id = cluster_id
         self.shells = {"": Shell()}
         self.option = "--local" if project == "local" else f"--local {project}"
-        self._census = Census(cluster_id, self.pd)
+        self._inventory = LocalInventory(cluster_id, self.pd)
         self._searched_at = -math.inf
         self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
     def get_instance(self, container: str) -> ServerSpec:
-        return self._census.ports.get_instance(self._census.get_server(container))
+        return self._inventory.ports.get_instance(self._inventory.get_server(container))
 
     # -- looking ----------------------------------------------------------------------------------------------------
 
@@ -113,7 +113,7 @@ class LocalLab(lab.ProcessLab):
             urgent_search_period_s: The time between two searches while a server is dead.
             published: The last list. How one of its processes has ended is told before a successor is looked for.
         """
-        async with self._census.lock:
+        async with self._inventory.lock:
             listed = await asyncio.to_thread(self._read_facts)
             has_new_end = {c.id for c in published if c.running} & {c.id for c in listed if not c.running}
             is_complete = listed and all(c.running for c in listed)
@@ -121,7 +121,7 @@ class LocalLab(lab.ProcessLab):
             if has_new_end or time.monotonic() - self._searched_at < period_s:
                 return listed
             self._searched_at = time.monotonic()
-            await self._census.search(self._find_covered_users, may_change_user=self.sees_all_users)
+            await self._inventory.search(self._find_covered_users, may_change_user=self.sees_all_users)
             return await asyncio.to_thread(self._read_facts)
 
     def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int] | None:
@@ -135,28 +135,28 @@ class LocalLab(lab.ProcessLab):
         return users
 
     def list_users(self) -> list[User]:
-        return [server.owner for server in self._census.servers.values()]
+        return [server.owner for server in self._inventory.servers.values()]
 
     def find_local_user(self, instance: ServerSpec) -> User:
-        return self._census.get_server(instance.id).owner
+        return self._inventory.get_server(instance.id).owner
 
     def describe_start(self) -> str:
-        if not self._census.strangers:
+        if not self._inventory.strangers:
             return super().describe_start()
-        users = join_words(sorted({server.owner.name for server in self._census.strangers}))
+        users = join_words(sorted({server.owner.name for server in self._inventory.strangers}))
         return f"servers of {users} name this cluster and are left out; `chaos-console allow {self.option}` adds them"
 
     def list_notes(self) -> list[str]:
-        return self._census.list_notes()
+        return self._inventory.list_notes()
 
     def _read_facts(self) -> list[InstanceFacts]:
-        servers = sorted(self._census.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
+        servers = sorted(self._inventory.servers.values(), key=lambda s: natural_sort_key(s.instance.name))
         for process in self._lives.keys() - {server.process for server in servers}:
             self._lives.pop(process).close()
         return [self._read_server_facts(server) for server in servers]
 
     def _read_server_facts(self, server: LocalServer) -> InstanceFacts:
-        instance = self._census.ports.get_instance(server)
+        instance = self._inventory.ports.get_instance(server)
         facts = self.build_facts(instance, started_at=server.started_at, command=server.command)
         status = read_status(server.process)
         if server.process not in self._lives:
@@ -185,7 +185,7 @@ class LocalLab(lab.ProcessLab):
 
     async def observe(self, outlet: SourceOutlet) -> None:
         publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(Poll.INSTANCES))
-        await self._census.drop_departed(self._planned, doubts_all=True)
+        await self._inventory.drop_departed(self._planned, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(outlet)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
@@ -193,13 +193,13 @@ class LocalLab(lab.ProcessLab):
     async def _follow_departures(self, outlet: SourceOutlet) -> None:
         while True:
             await outlet.clock.sleep(membership.DEPARTURE_PERIOD_S)
-            await self._census.drop_departed(self._planned)
+            await self._inventory.drop_departed(self._planned)
 
     def _forget_changed(self, publisher: ListPublisher, listed: Sequence[InstanceFacts]) -> None:
         """Make the session forget a server that has left, and one whose status port another has taken."""
         now = {c.id: c for c in listed}
         for before in publisher.last:
-            if before.id not in now and self._census.has_departed(before.id):
+            if before.id not in now and self._inventory.has_departed(before.id):
                 publisher.remove(before.service)
             elif before.id in now and before.published and not now[before.id].published:
                 publisher.forget(before.service)
@@ -209,7 +209,7 @@ class LocalLab(lab.ProcessLab):
         while True:
             listed = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
             running = [c for c in listed if c.running]
-            processes = {s.process.pid: s.process for s in self._census.servers.values()}
+            processes = {s.process.pid: s.process for s in self._inventory.servers.values()}
             watch.watch(processes[c.pid] for c in running if c.pid in processes)
             is_due = outlet.clock.now() >= due
             has_changed = listed != publisher.last
@@ -263,7 +263,7 @@ class LocalLab(lab.ProcessLab):
 
     async def examine_target(self, target: InstanceFacts) -> LocalServer:
         """Return the target of a fault as its process is now. Raises PlatformError if the console may not start it."""
-        server = await asyncio.to_thread(discovery.examine_server, self._census.get_server(target.id))
+        server = await asyncio.to_thread(discovery.examine_server, self._inventory.get_server(target.id))
         if not server.owner.is_reachable or not server.folder:
             raise PlatformError(f"{target.service} belongs to another user; run the console as that user")
         if server.instance.is_added:
@@ -288,7 +288,9 @@ class LocalLab(lab.ProcessLab):
         role = target.instance.role
         ended = {target.instance.id, *(c.id for c in spec.targets)}
         kept = [
-            s for key, s in self._census.servers.items() if key not in ended and s.is_child and s.process.find_process()
+            s
+            for key, s in self._inventory.servers.items()
+            if key not in ended and s.is_child and s.process.find_process()
         ]
         if target.playground.needs_each_role and role.traits.family in ("pd", "tikv", "tidb"):
             kept = [server for server in kept if server.instance.role is role]
@@ -321,7 +323,7 @@ class LocalLab(lab.ProcessLab):
         server = msgspec.convert(undo["server"], LocalServer)
         if UNTIL_REVERTED in undo:
             server = replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
-        self._census.servers.setdefault(server.instance.id, server)
+        self._inventory.servers.setdefault(server.instance.id, server)
         if will_start:
             self._planned[server.instance.id] = server
 
@@ -337,7 +339,7 @@ class LocalLab(lab.ProcessLab):
 
     async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
         """End a server through its supervisor, without a grace by SIGKILL. Returns False if it has none."""
-        server = self._census.get_server(container)
+        server = self._inventory.get_server(container)
         supervisor = self._planned.get(container, server).supervisor
         if supervisor is None:
             return False
@@ -363,7 +365,7 @@ class LocalLab(lab.ProcessLab):
         self, container: str, number: int, has_effect: Callable[[str | None], bool], wait_s: float = DEADLINE_S
     ) -> bool:
         """Signal the server's process, if that very one still runs. Returns whether it took effect in time."""
-        server = self._census.get_server(container)
+        server = self._inventory.get_server(container)
         deadline = time.monotonic() + wait_s
         try:
             if process := server.process.find_process():
@@ -380,7 +382,7 @@ class LocalLab(lab.ProcessLab):
 
     async def start(self, container: str) -> None:
         await self.list_instances()  # somebody else may have started it
-        ended = self._census.get_server(container)
+        ended = self._inventory.get_server(container)
         planned = self._planned.get(container, ended)
         try:
             if ended.process.find_process():
@@ -396,14 +398,14 @@ class LocalLab(lab.ProcessLab):
             raise PlatformError(f"{ended.instance.name} did not start: {error}") from error
 
     async def _start_itself(self, server: LocalServer) -> None:
-        async with self._census.lock:
-            if not self._census.get_server(server.instance.id).process.find_process():
-                self._census.servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
-                await self._census.store()
+        async with self._inventory.lock:
+            if not self._inventory.get_server(server.instance.id).process.find_process():
+                self._inventory.servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
+                await self._inventory.store()
 
     async def _wait_for_successor(self, ended: LocalServer) -> None:
         deadline = time.monotonic() + DEADLINE_S
-        while self._census.get_server(ended.instance.id).process == ended.process:
+        while self._inventory.get_server(ended.instance.id).process == ended.process:
             if time.monotonic() > deadline:
                 raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
             await asyncio.sleep(BEAT_S)

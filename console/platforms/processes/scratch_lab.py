@@ -11,13 +11,13 @@ from console.faults.scratch.record import ScratchRecord, get_lab_folder, read_re
 from console.model.component import Role
 from console.tikv.tls import NO_TLS
 
-from .census import Census
 from .discovery import LocalServer
 from .local import LocalLab
+from .local_inventory import LocalInventory
 from .scratch_host import DATA_FOLDER, is_same_folder
 
 
-class _ScratchCensus(Census):
+class _ScratchInventory(LocalInventory):
     """The servers of a scratch lab: the members whose data lies in its folder, and the stores that name them."""
 
     async def _list_members(
@@ -32,7 +32,7 @@ class ScratchLab(LocalLab):
 
     def __init__(self, name: str) -> None:
         super().__init__(name, name, NO_TLS)
-        self._census = _ScratchCensus(name, self.pd)
+        self._inventory = _ScratchInventory(name, self.pd)
 
     @property
     def is_allowed(self) -> bool:

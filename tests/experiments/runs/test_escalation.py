@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
-from console.experiments.runs.handed_on import escalate_run
+from console.experiments.runs.follow_up import escalate_run
 from console.model.experiment import Run
 from console.model.fault import Outcome
 from console.model.ticket import TicketState

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from console.experiments.runs.handed_on import SHARED_FILES, build_ci_script, copy_to_outbox
+from console.experiments.runs.follow_up import SHARED_FILES, build_ci_script, copy_to_outbox
 from console.model.experiment import GateResult, Run
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 

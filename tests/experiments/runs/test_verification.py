@@ -19,17 +19,17 @@ from console.model.cluster import Cluster, Member, PdStore, Probe, Regions, Stor
 from console.model.fault import Injection, InjectionState, Target
 from console.model.observation import Reach
 from console.platforms.docker.lab import _parse_time
-from console.storage import Database, audit, runs, runs_begun
+from console.storage import Database, audit, runs, started_runs
 from console.storage.journal import Journal
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
-RUN_LOCATION = runs_begun.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
+RUN_LOCATION = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
 
 
 async def store_run(db: Database, folder: Path) -> Any:
     """Store a confirmed run with all its rows and files, and its reverted injection."""
     run = await run_experiment(FakeWorld())
-    await runs_begun.add_begun_run(db, run.id, run.experiment, RUN_LOCATION, run.began_wall, str(folder))
+    await started_runs.add_begun_run(db, run.id, run.experiment, RUN_LOCATION, run.began_wall, str(folder))
     target = Target("tikv1", "c1", "lab-tikv1-1", "x")
     state = InjectionState.REVERTED
     await Journal(db, "lab/1").begin(
@@ -45,7 +45,7 @@ async def store_run(db: Database, folder: Path) -> Any:
 
 
 async def check_run(db: Database, run: str = "r1") -> dict[str, bool | None]:
-    lines = await check_evidence(db, await runs.find_run(db, run), await runs_begun.find_begun_run(db, run))
+    lines = await check_evidence(db, await runs.find_run(db, run), await started_runs.find_begun_run(db, run))
     return {x.name: x.passed for x in lines}
 
 

@@ -19,7 +19,7 @@ from console.session.run_reports import Reports
 from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings
-from console.storage import Database, diary
+from console.storage import Database, watch_log
 from console.storage.database import open_database
 
 from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
@@ -131,7 +131,7 @@ async def test_growth_is_a_line_through_the_hours(tmp_path: Path) -> None:
         now = time.time()
         for hour in range(48):
             left = 50e9 - 1e9 * (hour / 24 - 2)
-            await diary.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
+            await watch_log.record_sizes(db, "lab", now - (48 - hour) * 3600, {"tikv0": (100e9, left)})
         answer = await wait_for_answer(_build_advisor(db).ask("", "capacity"))
     assert "full in 50 days" in answer.text or "full in 51 days" in answer.text
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from console.extras.advisor.kept_facts import parse_period
+from console.extras.advisor.history_facts import parse_period
 
 NOW = datetime(2026, 5, 14, 10, 30).astimezone()  # a Thursday
 MIDNIGHT = NOW.replace(hour=0, minute=0)

@@ -1,13 +1,13 @@
 """Test what a watch reads from the audit log and writes to it, and the figures that follow."""
 
-from console.experiments.runs.handed_on import escalate_run
+from console.experiments.runs.follow_up import escalate_run
 from console.extras.watch.alerts.other_causes import AuditAlerts
 from console.extras.watch.alerts.outbox import Outbox
 from console.extras.watch.alerts.register import AlertRegister
 from console.extras.watch.alerts.router import AlertRouter
 from console.extras.watch.endpoints import ForgedRequests
 from console.model.fault import Outcome
-from console.reports.kept_figures import load_period_figures
+from console.reports.period_figures import load_period_figures
 from console.settings import AlertRoute
 from console.storage import audit
 from console.storage.database import open_database

@@ -13,15 +13,15 @@ from console.model.experiment import Status
 from console.model.listed_rows import TrialOutcome
 from console.model.text import escape_markdown_cell, format_table_head, format_utc_date, pluralize
 from console.model.ticket import TicketState
-from console.storage import Database, diary, runs, trials
-from console.storage.diary import WatchedTime
+from console.storage import Database, runs, trials, watch_log
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
+from console.storage.watch_log import WatchedTime
 
 from .incident_list import format_length, summarize_outages
-from .kept_figures import DEMO_TYPE, PeriodFigures, format_kpi_table
 from .kpi import UnplannedOutage, sum_watched_seconds
 from .markup import format_plain_text
+from .period_figures import DEMO_TYPE, PeriodFigures, format_kpi_table
 from .period_report import build_period_report, draw_plot
 
 WEEK_S = 7 * 86400.0
@@ -49,7 +49,7 @@ async def load_week_context(db: Database, week: PeriodFigures, mode: str) -> Wee
     since = week.since - (TREND_WEEKS - 1) * WEEK_S
     return WeekContext(
         [r for r in await runs.list_runs(db, since, week.until) if r.mode == mode and r.type != DEMO_TYPE],
-        await diary.list_watched_times(db, since, week.until, (mode,)),
+        await watch_log.list_watched_times(db, since, week.until, (mode,)),
         [results[-1] for results in (await trials.list_results(db, 1)).values()],
     )
 

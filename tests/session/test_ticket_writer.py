@@ -23,9 +23,9 @@ from console.model.ticket import Ticket, TicketState, identify_cause
 from console.model.view import Mode
 from console.model.vocabulary import FaultWord, Symptom
 from console.reports.kpi import DOWN_SYMPTOMS
-from console.session import ticket_keeper
+from console.session import ticket_writer
 from console.session.resources import SessionResources
-from console.session.ticket_keeper import MIN_HEALTHY_S, TicketKeeper
+from console.session.ticket_writer import MIN_HEALTHY_S, TicketWriter
 from console.session.tickets import Tickets
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
@@ -67,12 +67,12 @@ class TicketSession:
             ),
         )  # fmt: skip
         self.ticket_book = Tickets(self.db, "lab/1", "ann")
-        self.keeper = TicketKeeper(parts, self.ticket_book, lambda: self.seen, self.reported.append)
+        self.writer = TicketWriter(parts, self.ticket_book, lambda: self.seen, self.reported.append)
 
     async def update_tickets(self, *events: SessionEvent) -> tuple[Ticket, ...]:
         for event in events:
-            self.keeper.take(event)
-        await self.keeper.write_tickets()
+            self.writer.take(event)
+        await self.writer.write_tickets()
         return await self.ticket_book.list_tickets()
 
 
@@ -162,9 +162,9 @@ async def test_what_wakes_nobody_is_no_ticket(world: TicketSession) -> None:
 async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ticket_keeper, "BEAT_S", 0.01)
+    monkeypatch.setattr(ticket_writer, "BEAT_S", 0.01)
     world.seen = [build_diagnosed_incident(sure=False)]
-    task = asyncio.create_task(world.keeper.run())
+    task = asyncio.create_task(world.writer.run())
     await asyncio.sleep(0.05)
     world.seen = [build_diagnosed_incident()]
     async with asyncio.timeout(10):
@@ -231,8 +231,8 @@ async def test_a_console_that_is_there_ends_its_own_tickets(world: TicketSession
 async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketSession, tmp_path: Path) -> None:
     await world.db.close()
     world.seen = [build_diagnosed_incident()]
-    await world.keeper.write_tickets()
-    await world.keeper.write_tickets()
+    await world.writer.write_tickets()
+    await world.writer.write_tickets()
     (said,) = world.reported
     assert isinstance(said, Noted)
     assert "tickets cannot be written" in said.text
@@ -247,9 +247,9 @@ async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
 ) -> None:
     world.seen = [build_diagnosed_incident()]
     with monkeypatch.context() as broken:
-        broken.setattr(ticket_keeper, "identify_cause", lambda _: 1 / 0)
-        await world.keeper.write_tickets()
-        await world.keeper.write_tickets()
+        broken.setattr(ticket_writer, "identify_cause", lambda _: 1 / 0)
+        await world.writer.write_tickets()
+        await world.writer.write_tickets()
     (said,) = world.reported
     assert isinstance(said, Noted)
     assert "ZeroDivisionError" in said.text
@@ -264,7 +264,7 @@ async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(w
     world.seen = [build_diagnosed_incident(over=105.0)]
     await world.update_tickets()
     again = TicketSession(world.db, now=2000.0)
-    reported = await again.keeper.describe_earlier_tickets(build_diagnosed_incident("i9"))
+    reported = await again.writer.describe_earlier_tickets(build_diagnosed_incident("i9"))
     assert reported == (
         "tikv1 exited: seen 1 time, last 1970-01-01 02:48, lasted 5 s the last time; diagnosed as kill 90 %",
     )
@@ -274,7 +274,7 @@ async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(w
     )
     again.seen = [back]
     await again.update_tickets()
-    assert await again.keeper.describe_earlier_tickets(back) == (
+    assert await again.writer.describe_earlier_tickets(back) == (
         "tikv1 exited: the same for the 2. time since 1970-01-01 02:48",
     )
     text = build_bundle(build_diagnosed_incident("i9").incident, Cluster(), (), reported).text

@@ -19,8 +19,8 @@ from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outco
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
-from console.session import keeper as keeping
-from console.session.keeper import LabSupervisor
+from console.session import supervisor as keeping
+from console.session.lab_supervisor import LabSupervisor
 from console.storage import Database, StorageError, leases
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
 
@@ -97,16 +97,16 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
     await database.close()
 
 
-def create_keeper(db: Database, hands: Hands) -> LabSupervisor:
+def create_ticket_writer(db: Database, hands: Hands) -> LabSupervisor:
     return LabSupervisor(cast(Actor, hands), db)
 
 
 async def run_beats(
-    keeper: LabSupervisor, kept: Kept, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
+    supervisor: LabSupervisor, kept: Kept, monkeypatch: pytest.MonkeyPatch, done: Callable[[], bool]
 ) -> None:
     """Let the keeper beat until `done` returns true, without waiting for a clock."""
     count = 0
-    monkeypatch.setattr("console.session.keeper.RENEW_EVERY_S", 0.0)
+    monkeypatch.setattr("console.session.lab_supervisor.RENEW_EVERY_S", 0.0)
 
     async def count_beat(_: float) -> None:
         nonlocal count
@@ -116,7 +116,7 @@ async def run_beats(
 
     monkeypatch.setattr(keeping, "asyncio", SimpleNamespace(sleep=count_beat))
     with pytest.raises(asyncio.CancelledError):
-        await keeper.run(kept)
+        await supervisor.run(kept)
     assert done(), f"not within {MAX_BEATS} beats; told: {kept.reported}"
 
 
@@ -126,9 +126,9 @@ async def find_owner(db: Database) -> str | None:
 
 
 async def test_one_console_has_the_lab(db: Database) -> None:
-    assert await create_keeper(db, Hands()).claim_lease() == ""
+    assert await create_ticket_writer(db, Hands()).claim_lease() == ""
     assert await find_owner(db) == OWN_CONSOLE
-    second = create_keeper(db, Hands(policy=Policy("other", OTHER_CONSOLE)))
+    second = create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE)))
     refused = await second.claim_lease()
     assert refused.startswith(f"{OWN_CONSOLE} holds this lab (process {os.getpid()} of ")
     assert "`q` in that console" in refused
@@ -138,7 +138,7 @@ async def test_one_console_has_the_lab(db: Database) -> None:
 
 
 async def test_what_is_given_back_is_free(db: Database) -> None:
-    mine = create_keeper(db, Hands())
+    mine = create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await mine.release_lease()
     assert await find_owner(db) is None
@@ -148,12 +148,12 @@ async def test_what_is_given_back_is_free(db: Database) -> None:
 async def test_a_lease_that_cannot_be_given_back_runs_out_by_itself(
     db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    mine = create_keeper(db, Hands())
+    mine = create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await db.close()
     await mine.release_lease()
     reopened = await Database.open_in(tmp_path)
-    second = create_keeper(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
+    second = create_ticket_writer(reopened, Hands(policy=Policy("other", OTHER_CONSOLE)))
     try:
         assert (await second.claim_lease()).startswith(f"{OWN_CONSOLE} holds this lab")
         monkeypatch.setattr(leases, "read_boot_clock", lambda: 1e12)  # long after its end
@@ -171,7 +171,7 @@ async def test_what_earlier_consoles_left_is_put_back(db: Database) -> None:
         build_injection("left", DETACHED_OWNER),
     )
     hands, kept = Hands(live=live), Kept()
-    mine = create_keeper(db, hands)
+    mine = create_ticket_writer(db, hands)
     await mine.claim_lease()
     await mine.revert_leftovers(kept)
     assert hands.reverted == ["old"]
@@ -180,9 +180,9 @@ async def test_what_earlier_consoles_left_is_put_back(db: Database) -> None:
 
 
 async def test_who_only_looks_puts_nothing_back(db: Database) -> None:
-    await create_keeper(db, Hands(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
+    await create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
     hands, kept = Hands(live=(build_injection("old", OTHER_CONSOLE),)), Kept()
-    looking = create_keeper(db, hands)
+    looking = create_ticket_writer(db, hands)
     await looking.claim_lease()
     await looking.revert_leftovers(kept)
     await looking.sweep_leftovers(kept)
@@ -192,7 +192,7 @@ async def test_who_only_looks_puts_nothing_back(db: Database) -> None:
 
 async def test_a_lost_lease_ends_the_right_to_act(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     hands, kept = Hands(), Kept()
-    mine = create_keeper(db, hands)
+    mine = create_ticket_writer(db, hands)
     await mine.claim_lease()
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)
     assert await acquire_lease(db, LAB_ID, CONSOLE_LEASE, OTHER_CONSOLE, 60) is None
@@ -207,7 +207,7 @@ async def test_a_lost_lease_ends_the_right_to_act(db: Database, monkeypatch: pyt
 
 async def test_a_lease_is_renewed(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     hands, kept = Hands(), Kept()
-    mine = create_keeper(db, hands)
+    mine = create_ticket_writer(db, hands)
     await mine.claim_lease()
     await release_lease(db, LAB_ID, CONSOLE_LEASE, OWN_CONSOLE)  # as if the lease had expired
     await run_beats(mine, kept, monkeypatch, lambda: hands.refreshed > 1)
@@ -220,7 +220,7 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
 ) -> None:
     """Reading is costly and the question for changes is not; without changes the journal is read every five seconds."""
     hands, kept, count = Hands(), Kept(), 0
-    mine, other = create_keeper(db, hands), await Database.open_in(tmp_path)
+    mine, other = create_ticket_writer(db, hands), await Database.open_in(tmp_path)
     refreshed = []
 
     def count_refreshes() -> bool:
@@ -246,7 +246,7 @@ async def test_what_is_due_is_begun_beside_the_beat(db: Database, monkeypatch: p
         raise AssertionError("the keeper waits for nobody")
 
     kept.work = [put_back(), put_back()]
-    await run_beats(create_keeper(db, Hands()), kept, monkeypatch, lambda: len(kept.begun) == 2)
+    await run_beats(create_ticket_writer(db, Hands()), kept, monkeypatch, lambda: len(kept.begun) == 2)
     assert kept.begun == ["revert 0", "revert 1"]
 
 
@@ -256,7 +256,7 @@ async def test_a_beat_that_fails_is_said_and_the_next_one_comes(
 ) -> None:
     failures = [error]
     hands, kept = Hands(fail=lambda: failures.pop() if failures else None), Kept()
-    await run_beats(create_keeper(db, hands), kept, monkeypatch, lambda: hands.refreshed == 3)
+    await run_beats(create_ticket_writer(db, hands), kept, monkeypatch, lambda: hands.refreshed == 3)
     assert kept.notes == [("warn", str(error))]
 
 
@@ -268,7 +268,7 @@ async def test_leftovers_that_no_journal_knows_are_told(db: Database, monkeypatc
         return [(Orphan("rules", "c1", "tikv0", "x1"), ""), (Orphan("helper", "c2", "chx"), "it is busy")]
 
     monkeypatch.setattr(orphans, "sweep", sweep)
-    kept, mine = Kept(), create_keeper(db, Hands(live=(build_injection("mine", OWN_CONSOLE),)))
+    kept, mine = Kept(), create_ticket_writer(db, Hands(live=(build_injection("mine", OWN_CONSOLE),)))
     await mine.claim_lease()
     await mine.sweep_leftovers(kept)
     assert asked == [({"mine"}, {"c" * 64})]
@@ -287,7 +287,7 @@ async def test_an_engine_that_cannot_be_swept_is_said(db: Database, monkeypatch:
         raise EngineError("no answer")
 
     monkeypatch.setattr(orphans, "sweep", sweep)
-    kept, mine = Kept(), create_keeper(db, Hands())
+    kept, mine = Kept(), create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await mine.sweep_leftovers(kept)
     assert kept.notes == [("warn", "the search for leftovers of earlier consoles failed: no answer")]
@@ -296,7 +296,7 @@ async def test_an_engine_that_cannot_be_swept_is_said(db: Database, monkeypatch:
 async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     """An abandoned engine call creates a helper after the first sweep; the second sweep fails, the third finds it."""
     looks = iter((EngineError("no answer"), [(Orphan("helper", "c2", "chx"), "")]))
-    kept, mine = Kept(), create_keeper(db, Hands())
+    kept, mine = Kept(), create_ticket_writer(db, Hands())
 
     async def sweep(*_: Any) -> list[tuple[Orphan, str]]:
         return []

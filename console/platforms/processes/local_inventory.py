@@ -22,7 +22,7 @@ from .roster import read_roster, update_roster
 UserRule = Callable[[Iterable[LocalServer]], frozenset[int] | None]
 
 
-class Census:
+class LocalInventory:
     """The local servers of one cluster id, dead ones too. Whoever changes them holds `lock`."""
 
     def __init__(self, cluster_id: str, pd: PdClient) -> None:

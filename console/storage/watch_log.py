@@ -1,4 +1,4 @@
-"""The diary of watching sessions: when they watched, how clients were served, answer times, and the stores' space."""
+"""The log of watching sessions: when they watched, how clients were served, answer times, and the stores' space."""
 
 from __future__ import annotations
 

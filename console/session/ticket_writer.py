@@ -64,7 +64,7 @@ class _WrittenState:
     is_over: bool  # its cause
 
 
-class TicketKeeper:
+class TicketWriter:
     """Keeps a ticket for each incident of a session; implements `Sink`.
 
     Args:

@@ -13,8 +13,8 @@ from console.model.cluster import Cluster
 from console.model.cluster_level import is_unobservable
 from console.model.component import natural_sort_key
 from console.model.quantity import parse_size
-from console.storage import StorageError, diary
-from console.storage.diary import (
+from console.storage import StorageError, watch_log
+from console.storage.watch_log import (
     MINUTE_S,
     PD_SERVICE,
     AnswerTime,
@@ -31,7 +31,7 @@ LOG = logging.getLogger(__name__)
 WRITE_PERIOD_S = 60.0  # shorter sessions leave no entry
 
 
-class WatchDiary:
+class WatchLog:
     """Stores when the cluster was watched, and how its clients were served meanwhile.
 
     Args:
@@ -68,7 +68,7 @@ class WatchDiary:
             await record_watched_time(
                 self._resources.database, WatchedTime(self._session, self._lab, mode, seen, self._began, now)
             )
-            await diary.record_sizes(self._resources.database, self._lab, now, _read_sizes(cluster))
+            await watch_log.record_sizes(self._resources.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):
                 await record_minute(self._resources.database, mode, minute)
             if (slowest_ms := _find_slowest_pd_answer(cluster)) is not None:

@@ -14,7 +14,7 @@ from typing import TypeVar
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.text import escape_markdown_cell, format_table_head, pluralize
 from console.model.ticket import Ticket, TicketEntry
-from console.storage import Database, diary, drill_attempts, runs, tickets
+from console.storage import Database, drill_attempts, runs, tickets, watch_log
 from console.storage.audit_rows import (
     CONTRADICTIONS_FOUND,
     CONTRADICTIONS_SETTLED,
@@ -24,7 +24,10 @@ from console.storage.audit_rows import (
     list_counts,
     list_login_hours,
 )
-from console.storage.diary import (
+from console.storage.drill_attempts import Attempt, list_repeats
+from console.storage.fault_times import MAX_AFTERMATH_S, FaultTime, list_fault_times
+from console.storage.runs import StoredRun
+from console.storage.watch_log import (
     CHAT_SERVICE,
     MINUTE_S,
     PD_SERVICE,
@@ -33,9 +36,6 @@ from console.storage.diary import (
     WatchedTime,
     list_answer_times,
 )
-from console.storage.drill_attempts import Attempt, list_repeats
-from console.storage.fault_times import MAX_AFTERMATH_S, FaultTime, list_fault_times
-from console.storage.runs import StoredRun
 
 from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
 
@@ -202,12 +202,12 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     histories = [(t, await tickets.list_entries(db, t.id)) for t in listed]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
     done = [r for r in listed_runs if r.type != DEMO_TYPE]
-    watched = await diary.list_watched_times(db, since, until, (mode,))
+    watched = await watch_log.list_watched_times(db, since, until, (mode,))
     faults = await list_fault_times(db, until)
     logins = await list_login_hours(db, since, until)
     attempts = await drill_attempts.list_attempts(db)
     kpis = calculate_kpis(since, until, done, histories, watched, faults)
-    minutes = select_quiet_minutes(await diary.list_minutes(db, since, until, mode), faults)
+    minutes = select_quiet_minutes(await watch_log.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
     answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
     kpis += measure_answers(since, until, answers)

@@ -10,9 +10,9 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.view import Mode
 from console.session.resources import SessionResources
-from console.session.watch_diary import WatchDiary
+from console.session.watch_log import WatchLog
 from console.storage import Database
-from console.storage.diary import ClientMinute, list_answer_times, list_minutes, list_watched_times
+from console.storage.watch_log import ClientMinute, list_answer_times, list_minutes, list_watched_times
 from tests.ui.parts import build_cluster
 
 
@@ -21,10 +21,10 @@ async def test_a_stretch_ends_where_nothing_is_seen(tmp_path: Path) -> None:
     watch, now = SimpleNamespace(cluster=build_cluster()), [1000.0]
     clock = SimpleNamespace(wall=lambda: now[0])
     parts = SimpleNamespace(db=db, database=db, clock=clock, mode=Mode.LIVE, pipeline=watch)
-    diary = WatchDiary(cast(SessionResources, parts), "lab")
+    watch_log = WatchLog(cast(SessionResources, parts), "lab")
     for at, seen in ((1060.0, True), (1120.0, True), (1180.0, False), (1240.0, True), (1300.0, True)):
         now[0], watch.cluster = at, replace(build_cluster()) if seen else Cluster()
-        await diary.write_entry()
+        await watch_log.write_entry()
     kept = await list_watched_times(db, 0.0, 9999.0, ["LIVE"])
     assert sorted((w.began_wall, w.until_wall) for w in kept) == [(1000.0, 1120.0), (1240.0, 1300.0)]
     assert "tikv1" in kept[0].components
@@ -45,7 +45,7 @@ async def test_the_last_minute_of_the_clients_is_summed_up(tmp_path: Path) -> No
         mode=Mode.LIVE,
         pipeline=SimpleNamespace(cluster=cluster),
     )
-    await WatchDiary(cast(SessionResources, parts), "lab").write_entry()
+    await WatchLog(cast(SessionResources, parts), "lab").write_entry()
     assert await list_minutes(db, 0.0, 9999.0, "LIVE") == [ClientMinute("lab", 100, 3.0, 400, 5)]
     assert [(a.lab, a.service) for a in await list_answer_times(db, 0.0, 9999.0, "LIVE")] == [("lab", "PD")]
     assert not await list_minutes(db, 0.0, 9999.0, "SIMULATED")

@@ -24,7 +24,7 @@ from console.storage import StorageError, drill_attempts
 from console.storage.audit import read_login
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs
-from console.storage.runs_begun import INTERRUPTED
+from console.storage.started_runs import INTERRUPTED
 
 from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair
