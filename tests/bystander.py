@@ -30,7 +30,7 @@ from tests.pki import create_certificates
 from tests.ports import reserve_port
 
 SERVERS_OF_A_ROLE = 3
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 STOP_GRACE_S = 30.0
 MEMORY_LIMIT_BYTES = 6 * 2**30  # of a server's data segment
 MAX_FACTOR, MAX_EXTRA_S = 1.5, 2.0  # a step may take so much longer by chance
@@ -49,10 +49,10 @@ max-open-files = 256
 
 
 def wait_until(is_done: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not is_done():
         if time.monotonic() > deadline:
-            raise SystemExit(f"bystander: {what} did not come within {PATIENCE_S:g} s")
+            raise SystemExit(f"bystander: {what} did not come within {TIMEOUT_S:g} s")
         time.sleep(0.05)
 
 

@@ -28,7 +28,7 @@ from console.model.observation import LAB, Observation
 from console.model.vocabulary import (
     SAME_AS,
     SYMPTOM_BY_COMPLAINT,
-    Complaint,
+    ClientErrorKind,
     FaultWord,
     Symptom,
     find_answer_word,
@@ -195,9 +195,9 @@ def test_every_symptom_is_raised_and_understood(symptom: Symptom) -> None:
     assert symptom in SYMPTOMS, f"{symptom}: add its row to SYMPTOMS in {SYMPTOM_TABLE}"
 
 
-@pytest.mark.parametrize("complaint", Complaint)
-def test_every_complaint_is_read_and_has_its_words(complaint: Complaint) -> None:
-    read = {kind for _, kind in client_log._COMPLAINT_BY_TEXT} | {Complaint.PD_ERROR}
+@pytest.mark.parametrize("complaint", ClientErrorKind)
+def test_every_complaint_is_read_and_has_its_words(complaint: ClientErrorKind) -> None:
+    read = {kind for _, kind in client_log._COMPLAINT_BY_TEXT} | {ClientErrorKind.PD_ERROR}
     assert complaint in read, f"{complaint}: add its text to _COMPLAINT_BY_TEXT in console/cluster/workload.py"
     assert SYMPTOMS[SYMPTOM_BY_COMPLAINT[complaint]].words, f"{complaint}: add its words to {SYMPTOM_TABLE}"
 

@@ -17,7 +17,7 @@ from console.model import cluster_level
 from console.observe import pd, tikv
 
 MODULE_NAME = __name__ if __name__ != "__main__" else "tests.unhurried"
-PATIENCE_FACTOR = 4  # factor for the deadlines
+TIMEOUT_FACTOR = 4  # factor for the deadlines
 
 
 def relax_deadlines(put: Callable[[object, str, object], None]) -> None:
@@ -25,8 +25,8 @@ def relax_deadlines(put: Callable[[object, str, object], None]) -> None:
     for module in (cluster_level, task_watch):
         put(module, "is_console_delayed", lambda _: False)
     put(guard, "MAX_MISSED_PERIODS", 1000)
-    put(tikv, "DEADLINE_S", tikv.DEADLINE_S * PATIENCE_FACTOR)
-    put(pd, "PING_DEADLINE_S", pd.PING_DEADLINE_S * PATIENCE_FACTOR)
+    put(tikv, "DEADLINE_S", tikv.DEADLINE_S * TIMEOUT_FACTOR)
+    put(pd, "PING_DEADLINE_S", pd.PING_DEADLINE_S * TIMEOUT_FACTOR)
 
 
 if __name__ == "__main__":

@@ -9,10 +9,10 @@ from statistics import median
 from msgspec.structs import replace
 
 from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS, RECENT_INTERVALS
-from console.model.cluster import ClientComplaint, Cluster, Instance, Interval, Workload
+from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
 from console.model.observation import Observation
 from console.model.redaction import REDACTED_TEXT
-from console.model.vocabulary import Complaint
+from console.model.vocabulary import ClientErrorKind
 from console.tikv.address import resolve_component
 from console.tikv.ycsb_output import (
     IntervalRow,
@@ -33,17 +33,17 @@ _PROPERTY_LINE = re.compile(r'^"([\w.-]+)"="(.*)"$')
 _PD_ADDRESS = re.compile(r"(?:address|stream-addr|url)=https?://([\w.-]+)")
 _HEALTHY_ANSWER = "unknown service grpc.health"  # a store without the health service is alive
 # The first match counts: a refused dial also says "connection error".
-_COMPLAINT_BY_TEXT: tuple[tuple[str, Complaint], ...] = (
-    ("connection refused", Complaint.REFUSED),
-    ("connection reset by peer", Complaint.RESET),
-    ("no such host", Complaint.NO_SUCH_HOST),
-    ("connection timed out", Complaint.TIMED_OUT),
-    ("i/o timeout", Complaint.TIMED_OUT),
-    ("no route to host", Complaint.TIMED_OUT),
-    ("keepalive ping failed", Complaint.KEEPALIVE),
-    ("no available connections", Complaint.NO_CONNECTION),
-    ("server is busy", Complaint.BUSY),
-    ("DeadlineExceeded", Complaint.DEADLINE),
+_COMPLAINT_BY_TEXT: tuple[tuple[str, ClientErrorKind], ...] = (
+    ("connection refused", ClientErrorKind.REFUSED),
+    ("connection reset by peer", ClientErrorKind.RESET),
+    ("no such host", ClientErrorKind.NO_SUCH_HOST),
+    ("connection timed out", ClientErrorKind.TIMED_OUT),
+    ("i/o timeout", ClientErrorKind.TIMED_OUT),
+    ("no route to host", ClientErrorKind.TIMED_OUT),
+    ("keepalive ping failed", ClientErrorKind.KEEPALIVE),
+    ("no available connections", ClientErrorKind.NO_CONNECTION),
+    ("server is busy", ClientErrorKind.BUSY),
+    ("DeadlineExceeded", ClientErrorKind.DEADLINE),
 )
 _STORE_MESSAGES = ("[health check]", "need be refill", "no available connections", "sending batch commands")
 # Lines that go-ycsb and YCSB in Java print at their start and between their summaries.
@@ -171,7 +171,7 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
         return load if kind is None else _add_complaint(load, t, service, kind, place[1])
     pd = _PD_ADDRESS.search(line)
     if pd and "[pd]" in line and ("error" in line or "cannot" in line):
-        return _add_complaint(load, t, resolve_component(pd[1], instances), Complaint.PD_ERROR, pd[1])
+        return _add_complaint(load, t, resolve_component(pd[1], instances), ClientErrorKind.PD_ERROR, pd[1])
     return load
 
 
@@ -181,13 +181,13 @@ def _remove_complaints(load: Workload, service: str) -> Workload:
     return load if len(kept) == len(load.complaints) else replace(load, complaints=kept)
 
 
-def _add_complaint(load: Workload, t: float, service: str, kind: Complaint, address: str) -> Workload:
+def _add_complaint(load: Workload, t: float, service: str, kind: ClientErrorKind, address: str) -> Workload:
     complaints = load.complaints
     earlier = complaints.get((service, kind))
     if earlier and t - earlier.at <= _BURST_S:
         complaint = replace(earlier, at=t, count=earlier.count + 1)
     else:
-        complaint = ClientComplaint(at=t, first=t, kind=kind, address=address)
+        complaint = ClientErrorBurst(at=t, first=t, kind=kind, address=address)
     if earlier is None and len(complaints) >= MAX_COMPLAINTS:
         return load
     return replace(load, complaints={**complaints, (service, kind): complaint})

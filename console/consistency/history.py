@@ -24,9 +24,9 @@ from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance
 from .history_text import HistoryError, list_values, open_text
 from .model_fit import (
     FrozenMap,
-    Misfit,
-    describe_event_misfit,
-    find_shape_misfit,
+    Mismatch,
+    describe_event_mismatch,
+    find_shape_mismatch,
     is_pair,
     list_seen_values,
     was_there_before,
@@ -117,7 +117,7 @@ class History:
         self._has_keyed_read = False
         self._may_have_keys = False  # every value is a pair, and nothing tells whether it is [key, value]
         self._has_late_value = False  # the value of some write is only in its completion
-        self._misfit: Misfit | None = None  # the first event that is of another model
+        self._mismatch: Mismatch | None = None  # the first event that is of another model
         with ExitStack() as files:
             try:
                 self._read_events(open_text(path, files))
@@ -168,9 +168,11 @@ class History:
         return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
 
     def _refuse_other_model(self) -> None:
-        misfit = self._misfit or self._find_unnamed_write() or find_shape_misfit(self.operations)
-        if misfit is not None:
-            raise HistoryError(f"{self.name_place(misfit.moment)}: not the history of a {self._model}: {misfit.reason}")
+        mismatch = self._mismatch or self._find_unnamed_write() or find_shape_mismatch(self.operations)
+        if mismatch is not None:
+            raise HistoryError(
+                f"{self.name_place(mismatch.moment)}: not the history of a {self._model}: {mismatch.reason}"
+            )
         if self._may_have_keys:
             by_key = self._check([_split_key(each) for each in self.operations], None)
             if by_key.verdict is not Verdict.VIOLATED:
@@ -179,11 +181,11 @@ class History:
                     "and the verdict depends on it; invoke the reads of a key with [key, null]"
                 )
 
-    def _find_unnamed_write(self) -> Misfit | None:
+    def _find_unnamed_write(self) -> Mismatch | None:
         """Where only completions tell what was written, a write without one may have written anything."""
         for each in self.operations if self._has_late_value else ():
             if each.function != "read" and each.value is None and each.outcome is OperationOutcome.UNKNOWN:
-                return Misfit(each.began, f"neither the value of this {each.function} is known, nor its outcome")
+                return Mismatch(each.began, f"neither the value of this {each.function} is known, nor its outcome")
         return None
 
     def _suggest_overdraft(self) -> str | None:
@@ -284,8 +286,8 @@ class History:
         value = invocation.value
         found = ()
         share = self._shared.setdefault
-        if self._misfit is None and (reason := describe_event_misfit(function, value, completion.value, outcome)):
-            self._misfit = Misfit(began, reason)
+        if self._mismatch is None and (reason := describe_event_mismatch(function, value, completion.value, outcome)):
+            self._mismatch = Mismatch(began, reason)
         if function == "read":
             self._has_keyed_read = self._has_keyed_read or (is_pair(value) and value[1] is None)
             value = completion.value if outcome is OperationOutcome.DONE else None

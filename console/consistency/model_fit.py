@@ -22,7 +22,7 @@ class FrozenMap(tuple[tuple[str, Any], ...]):
     __slots__ = ()
 
 
-class Misfit(NamedTuple):
+class Mismatch(NamedTuple):
     """A sign that a history is of another workload."""
 
     moment: float  # the event that shows it
@@ -34,7 +34,7 @@ def is_pair(value: Any) -> bool:
     return type(value) is tuple and len(value) == 2
 
 
-def describe_event_misfit(function: str, asked: Any, answered: Any, outcome: OperationOutcome) -> str | None:
+def describe_event_mismatch(function: str, asked: Any, answered: Any, outcome: OperationOutcome) -> str | None:
     """Return why the values of an invocation and its completion are not those of one plain read or write."""
     if _are_steps(asked) or _are_steps(answered):
         return f"this {function} holds the steps of a transaction"
@@ -60,22 +60,22 @@ def _are_steps(value: Any) -> bool:
     return all(type(step) is tuple and len(step) == 3 and step[0] in _STEP_NAMES for step in value)
 
 
-def find_shape_misfit(operations: Sequence[Operation]) -> Misfit | None:
+def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
     """Return a sign that the reads give another kind of thing than was written. A few such reads are damage."""
     set_keys = {each.key for each in operations if each.function == "add"}
     writes = [each for each in operations if each.function != "read"]
     written = [each.value[1] if each.function == "cas" else each.value for each in writes]
     if len({tuple(dict(value)) for value in written if isinstance(value, FrozenMap)}) > 1 and not set_keys:
-        return Misfit(writes[0].began, "the writes are maps with different keys, as of several registers at once")
+        return Mismatch(writes[0].began, "the writes are maps with different keys, as of several registers at once")
     shapes = {_name_shape(value) for value in written if value is not None}
-    misfit = None
+    mismatch = None
     for read in operations:
         for value in _list_read_values(read, is_set=read.key in set_keys):
             shape = _name_shape(value)
             if shape in shapes or not (shapes or isinstance(value, tuple)):
                 return None
-            misfit = misfit or Misfit(read.ended, _describe_shape_misfit(shape, has_writes=bool(writes)))
-    return misfit
+            mismatch = mismatch or Mismatch(read.ended, _describe_shape_mismatch(shape, has_writes=bool(writes)))
+    return mismatch
 
 
 def _list_read_values(operation: Operation, *, is_set: bool) -> Iterator[Any]:
@@ -93,7 +93,7 @@ def _name_shape(value: Any) -> str:
     return "list" if isinstance(value, tuple) else "single value"
 
 
-def _describe_shape_misfit(shape: str, *, has_writes: bool) -> str:
+def _describe_shape_mismatch(shape: str, *, has_writes: bool) -> str:
     if has_writes:
         return f"every read gives a {shape} where something else was written"
     remedy = "; if those are balances, use --model bank" if shape == "map" else ""

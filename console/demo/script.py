@@ -14,7 +14,7 @@ from console.faults import guard
 from console.faults.fault_catalogue import FAULTS
 from console.model.incident import Vantage
 from console.model.text import clean_structure, describe_not_found
-from console.model.view import Sight
+from console.model.view import ChapterFocus
 from console.session import game_master
 from console.settings import MAX_LIMIT
 
@@ -42,44 +42,54 @@ class ChapterAct(StrEnum):
 class ActDefaults(NamedTuple):
     """The pane that an action highlights, and its title and caption if the script gives none."""
 
-    sight: Sight
+    focus: ChapterFocus
     title: str
     caption: str
 
 
 DEFAULTS_BY_ACT = {
     ChapterAct.HEALTH: ActDefaults(
-        Sight.TOPOLOGY, "Health", "Each region of the data has copies on several stores, and a star marks its leader."
+        ChapterFocus.TOPOLOGY,
+        "Health",
+        "Each region of the data has copies on several stores, and a star marks its leader.",
     ),
     ChapterAct.LOAD: ActDefaults(
-        Sight.THROUGHPUT, "Load", "Clients read and write all the time, and the chart shows how much they get done."
+        ChapterFocus.THROUGHPUT,
+        "Load",
+        "Clients read and write all the time, and the chart shows how much they get done.",
     ),
-    ChapterAct.INJECT: ActDefaults(Sight.TOPOLOGY, "Fault", "A fault is injected on purpose."),
+    ChapterAct.INJECT: ActDefaults(ChapterFocus.TOPOLOGY, "Fault", "A fault is injected on purpose."),
     ChapterAct.REGIONS: ActDefaults(
-        Sight.TOPOLOGY, "Elections", "A region that loses its leader serves nobody until it has elected a new one."
+        ChapterFocus.TOPOLOGY,
+        "Elections",
+        "A region that loses its leader serves nobody until it has elected a new one.",
     ),
     ChapterAct.DETECT: ActDefaults(
-        Sight.TIMER, "Detection", "Who notices first: this console, or PD, the cluster's own control plane?"
+        ChapterFocus.TIMER, "Detection", "Who notices first: this console, or PD, the cluster's own control plane?"
     ),
     ChapterAct.DIAGNOSE: ActDefaults(
-        Sight.DIAGNOSIS, "Diagnosis", "The console explains the failure from what it saw, without being told the fault."
+        ChapterFocus.DIAGNOSIS,
+        "Diagnosis",
+        "The console explains the failure from what it saw, without being told the fault.",
     ),
-    ChapterAct.GUESS: ActDefaults(Sight.TOPOLOGY, "Your guess", "What is broken, and where?"),
+    ChapterAct.GUESS: ActDefaults(ChapterFocus.TOPOLOGY, "Your guess", "What is broken, and where?"),
     ChapterAct.CHECK: ActDefaults(
-        Sight.THROUGHPUT, "Check", "A check reads and writes keys of its own, and holds each answer against all others."
+        ChapterFocus.THROUGHPUT,
+        "Check",
+        "A check reads and writes keys of its own, and holds each answer against all others.",
     ),
     ChapterAct.VERDICT: ActDefaults(
-        Sight.THROUGHPUT, "Verdict", "Is any write lost while the regions elect new leaders?"
+        ChapterFocus.THROUGHPUT, "Verdict", "Is any write lost while the regions elect new leaders?"
     ),
     ChapterAct.STALE_READS: ActDefaults(
-        Sight.THROUGHPUT,
+        ChapterFocus.THROUGHPUT,
         "Stale reads",
         "To show that it can fail, the check asks followers, whose data may be old.",
     ),
     ChapterAct.REVERT: ActDefaults(
-        Sight.TOPOLOGY, "Revert", "The console reverts the fault, and verifies that the cluster is whole again."
+        ChapterFocus.TOPOLOGY, "Revert", "The console reverts the fault, and verifies that the cluster is whole again."
     ),
-    ChapterAct.REPORT: ActDefaults(Sight.CARD, "Result", "The card shows what was measured."),
+    ChapterAct.REPORT: ActDefaults(ChapterFocus.CARD, "Result", "The card shows what was measured."),
 }
 
 

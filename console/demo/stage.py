@@ -105,7 +105,7 @@ class DemoStage:
             notes=part.notes,
             following=following,
             until=self._until,
-            sight=DEFAULTS_BY_ACT[part.does].sight,
+            focus=DEFAULTS_BY_ACT[part.does].focus,
         )
 
     # -- waiting ----------------------------------------------------------------------------------------------------

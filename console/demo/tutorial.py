@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from console.model.view import Chapter, Sight, View
+from console.model.view import Chapter, ChapterFocus, View
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -24,7 +24,7 @@ class TutorialStep:
     instruction: str  # the action to take
     explanation: str  # its purpose
     is_done: StepCheck  # checks whether it was done
-    sight: Sight = Sight.TOPOLOGY
+    focus: ChapterFocus = ChapterFocus.TOPOLOGY
     kind: str = ""  # the fault that the step asks for
     needs_fault: bool = False  # the step is skipped while nothing is injected
 
@@ -57,21 +57,21 @@ TUTORIAL_STEPS = (
         "Watch the timer until PD, the cluster's own control plane, has noticed the dead store.",
         "Until now the cluster was wrong about its own state.",
         lambda _, now: _has_pd_noticed(now),
-        Sight.TIMER,
+        ChapterFocus.TIMER,
     ),
     TutorialStep(
         "Ask",
         "Read the diagnosis, show and hide its evidence with E, and then ask anew with d.",
         "The rules that wrote it were never told what you did.",
         lambda then, now: now.diagnosis is not None and now.diagnosis.started >= then.now,
-        Sight.DIAGNOSIS,
+        ChapterFocus.DIAGNOSIS,
     ),
     TutorialStep(
         "Revert",
         "Press x to revert the fault that this pane lists.",
         "COMPLETE means that the result was checked: the store runs, answers, and PD reports it as Up.",
         lambda _, now: not now.active,
-        Sight.FAULTS,
+        ChapterFocus.FAULTS,
         needs_fault=True,
     ),
     TutorialStep(
@@ -86,14 +86,14 @@ TUTORIAL_STEPS = (
         "ctrl+r reverts everything at once, from anywhere, without asking.",
         "After it nothing can be injected until somebody arms the console and gives a reason.",
         lambda _, now: bool(now.disarmed) and not now.active,
-        Sight.FAULTS,
+        ChapterFocus.FAULTS,
     ),
     TutorialStep(
         "Arm",
         "Press A to arm the console again, and type a reason for the audit log.",
         "That was all. ? shows every key where you are; q reverts everything, quits, and prints a card.",
         lambda then, now: bool(then.disarmed) and not now.disarmed,
-        Sight.FAULTS,
+        ChapterFocus.FAULTS,
     ),
 )
 
@@ -147,7 +147,7 @@ class Tutorial:
     def _show_text(self, step: TutorialStep, text: str, *, asks: bool = False) -> None:
         self._session.set_chapter(
             Chapter(
-                self._number + 1, len(TUTORIAL_STEPS), step.title, text, waiting=asks, passes=asks, sight=step.sight
+                self._number + 1, len(TUTORIAL_STEPS), step.title, text, waiting=asks, passes=asks, focus=step.focus
             )
         )
 

@@ -19,7 +19,7 @@ from console.model.incident import Finding, Incident, Vantage
 from console.tikv.names import guess_role
 
 from .cause import SHORT_S, Cause, Episode, Identity
-from .fusion_rules import Ruling, evaluate_episode
+from .fusion_rules import MatchRule, evaluate_episode
 from .ledger import FindingKey
 from .symptoms import MOMENT_S, ORDERLY_ENDS, EvidenceStrength
 
@@ -104,12 +104,12 @@ class Fusion:
             name = episode.finding.component
             ruling, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
             if found is None and _can_found(episode):
-                ruling = Ruling.OWN
+                ruling = MatchRule.OWN
                 found = Cause(episode)
                 self._causes.append(found)
             episode.cause = None
-            episode.is_own = ruling is Ruling.OWN
-            episode.is_aftermath = ruling is Ruling.AFTERMATH
+            episode.is_own = ruling is MatchRule.OWN
+            episode.is_aftermath = ruling is MatchRule.AFTERMATH
             if found is not None:
                 if episode.is_own and name is not None and name not in found.components:
                     by_component[name].append(found)
@@ -214,7 +214,7 @@ class _CauseRank(NamedTuple):
     """The order in which causes are offered an episode."""
 
     is_later: bool  # a cause that had begun by then comes first
-    ruling: Ruling
+    ruling: MatchRule
     is_elsewhere: bool  # on another component
     is_apart: bool  # it cannot have begun together with the episode
     is_of_pd: bool  # of two causes that began with the episode, a store's comes before PD's
@@ -259,17 +259,17 @@ def _can_found(episode: Episode) -> bool:
     return episode.finding.alone and not (episode.is_rest and is_slowness)
 
 
-def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[Ruling, Cause | None]:
+def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
     """Return the cause that explains an episode best, with its ruling."""
     rulings = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
-    candidates = [cause for cause, ruling in rulings.items() if ruling is not Ruling.SPLIT]
+    candidates = [cause for cause, ruling in rulings.items() if ruling is not MatchRule.SPLIT]
     if not candidates:
-        return Ruling.SPLIT, None
+        return MatchRule.SPLIT, None
     best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rulings[cause]))
     return rulings[best], best
 
 
-def _rank_cause(cause: Cause, episode: Episode, ruling: Ruling) -> _CauseRank:
+def _rank_cause(cause: Cause, episode: Episode, ruling: MatchRule) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
     is_apart = abs(later_s) > root.row.timing.slack_s

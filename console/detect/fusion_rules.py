@@ -19,7 +19,7 @@ _PAUSE_S_BY_SIGNALS = {(Signal.CLIENT, Signal.CLIENT): SHORT_S, (Signal.TIMEOUT,
 _DEATH_SYMPTOMS = (Symptom.EXITED, Symptom.CRASHED, Symptom.OOM, Symptom.RESTARTING)
 
 
-class Ruling(IntEnum):
+class MatchRule(IntEnum):
     """How an episode belongs to a cause. Among several causes it goes to the one with the first of these."""
 
     OWN = auto()  # it is the cause itself
@@ -28,7 +28,7 @@ class Ruling(IntEnum):
     SPLIT = auto()  # it has another cause
 
 
-def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def join_same_moment(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Components of one role that fail in the same moment and in the same way have one cause."""
     finding = episode.finding
     first = cause.root.finding
@@ -36,10 +36,10 @@ def join_same_moment(episode: Episode, cause: Cause, _t: float) -> Ruling | None
     is_alike = finding.symptom is first.symptom and episode.role is cause.root.role
     is_together = finding.component not in cause.components and abs(finding.onset - first.onset) <= MOMENT_S
     is_lasting = cause.until > finding.onset
-    return Ruling.OWN if is_outage and is_alike and is_together and is_lasting else None
+    return MatchRule.OWN if is_outage and is_alike and is_together and is_lasting else None
 
 
-def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """A death is one event with the request to stop, with the memory limit that killed, and with its other reports."""
     finding = episode.finding
     if finding.symptom not in _DEATH_SYMPTOMS:
@@ -49,10 +49,10 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> Ruling | 
         announcing.append(Symptom.MEMORY_LIMITED)
     earlier = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
     is_announced = any(e.finding.symptom in announcing and e.finding.key != finding.key for e in earlier)
-    return Ruling.OWN if is_announced else None
+    return MatchRule.OWN if is_announced else None
 
 
-def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Repeated deaths are one crash loop, if the process was restarted at once or ended by itself again."""
     finding = episode.finding
     if finding.symptom is not Symptom.EXITED or finding.fault in ORDERLY_ENDS:
@@ -63,16 +63,16 @@ def join_crash_loop(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     if (finding.fault is FaultWord.CRASH) != (deaths[-1].finding.fault is FaultWord.CRASH):
         return None  # a kill and a crash have two causes
     is_automatic = deaths[-1].is_short or any(e.finding.symptom is Symptom.RESTARTING for e in deaths)
-    return Ruling.OWN if is_automatic or is_own_exit(finding) else None
+    return MatchRule.OWN if is_automatic or is_own_exit(finding) else None
 
 
-def split_stronger(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def split_stronger(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """Every other fact opens an incident of its own, as does a symptom that says more than the cause's root."""
     is_stronger = episode.strength is EvidenceStrength.FACT or episode.strength < cause.root.strength
-    return Ruling.SPLIT if is_stronger else None
+    return MatchRule.SPLIT if is_stronger else None
 
 
-def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def split_unrelated(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """A cause explains only symptoms that its kind can bring about, and only where it reaches."""
     row = episode.row
     name = episode.finding.component
@@ -88,17 +88,17 @@ def split_unrelated(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
         is_reached = row.strength >= EvidenceStrength.ECHO and any(
             e.finding.component == name for e in _list_strong(cause)
         )
-    return None if is_reached and (row.shows | row.follows) & cause.kinds else Ruling.SPLIT
+    return None if is_reached and (row.shows | row.follows) & cause.kinds else MatchRule.SPLIT
 
 
-def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def split_earlier(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """An effect does not come before its cause. What is left of the cause before goes on with the next one."""
     finding = episode.finding
     first = cause.root
     early_s = first.finding.onset - finding.onset
     slack_s = first.row.timing.slack_s
     if episode.is_rest:
-        return Ruling.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
+        return MatchRule.SPLIT if early_s > AFTERMATH_S or episode.end <= first.finding.onset else None
     is_same_outage = (
         finding.symptom in (*STARTING_SYMPTOMS, Symptom.CLIENT_REFUSED) and episode.end > first.finding.onset
     )
@@ -111,10 +111,12 @@ def split_earlier(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     else:
         gap_s = -MOMENT_S
     was_over = episode.end < first.finding.onset - gap_s - first.row.timing.unseen_s
-    return Ruling.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
+    return (
+        MatchRule.SPLIT if was_seen_before or was_over or early_s > max(slack_s, episode.row.timing.slack_s) else None
+    )
 
 
-def join_lasting(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def join_lasting(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """A symptom that begins while a cause lasts is its effect, or another sign of it."""
     if episode.finding.onset >= cause.until:
         return None
@@ -122,10 +124,10 @@ def join_lasting(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     timing = episode.row.timing
     is_together = timing.is_exact and finding.onset - cause.root.finding.onset <= timing.slack_s
     is_sign = _is_sign_of(episode, cause) and (is_together or episode.row.shows & cause.kinds)
-    return Ruling.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else Ruling.EFFECT
+    return MatchRule.OWN if is_sign or (finding.symptom in STARTING_SYMPTOMS and finding.alone) else MatchRule.EFFECT
 
 
-def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
+def join_next_turn(episode: Episode, cause: Cause, _t: float) -> MatchRule | None:
     """An inferred cause that shows briefly, and soon again, comes and goes: a flapping link, a queue that fills."""
     finding = episode.finding
     if not _is_sign_of(episode, cause):
@@ -136,17 +138,17 @@ def join_next_turn(episode: Episode, cause: Cause, _t: float) -> Ruling | None:
     is_brief = cause.until - cause.root.finding.onset <= SHORT_S
     own_pause_s = _PAUSE_S_BY_SIGNALS.get((cause.root.row.signal, episode.row.signal), 0.0)
     is_soon = finding.onset - cause.until < (SHORT_S if is_brief else own_pause_s)
-    return Ruling.OWN if is_repeated or is_soon else None
+    return MatchRule.OWN if is_repeated or is_soon else None
 
 
-def join_aftermath(episode: Episode, cause: Cause, t: float) -> Ruling | None:
+def join_aftermath(episode: Episode, cause: Cause, t: float) -> MatchRule | None:
     """A symptom that begins soon after a cause has ended is its after-effect, if it ends soon too."""
     latest = cause.until + episode.row.timing.late_s
     is_brief = min(episode.end, t) <= latest + (AFTERMATH_S if episode.is_rest else NEW_AFTERMATH_S)
-    return Ruling.AFTERMATH if episode.finding.onset <= latest and is_brief else None
+    return MatchRule.AFTERMATH if episode.finding.onset <= latest and is_brief else None
 
 
-FUSION_RULES: tuple[Callable[[Episode, Cause, float], Ruling | None], ...] = (
+FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = (
     join_same_moment,
     join_announced_death,
     join_crash_loop,
@@ -159,9 +161,9 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], Ruling | None], ...] = (
 )
 
 
-def evaluate_episode(episode: Episode, cause: Cause, t: float) -> Ruling:
+def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
     """Return how an episode belongs to a cause at time `t`."""
-    return next((ruling for rule in FUSION_RULES if (ruling := rule(episode, cause, t))), Ruling.SPLIT)
+    return next((ruling for rule in FUSION_RULES if (ruling := rule(episode, cause, t))), MatchRule.SPLIT)
 
 
 def _list_strong(cause: Cause) -> list[Episode]:

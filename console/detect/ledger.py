@@ -12,7 +12,7 @@ from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 
 from .baseline import Baseline
-from .noise import Doubt, Noise
+from .noise import Noise, NoiseReason
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal, describe_finding
 
 FindingKey = tuple[Vantage, Symptom, str | None]
@@ -104,8 +104,8 @@ class Ledger:
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
-        doubt = None if row.strength is EvidenceStrength.FACT else self.noise.find_doubt(signal, component)
-        if doubt not in (None, Doubt.BUSY_HOST):
+        doubt = None if row.strength is EvidenceStrength.FACT else self.noise.find_noise_reason(signal, component)
+        if doubt not in (None, NoiseReason.BUSY_HOST):
             return
         alone = alone and row.strength is not EvidenceStrength.HINT and (doubt is None or is_extreme)
         key = signal.vantage, symptom, component

@@ -23,7 +23,7 @@ RETRYING_S = 10.0  # after a stall, clients repeat requests until they have foun
 CATCH_UP_S = 30.0  # after an outage, a store receives from its peers the data that it missed
 
 
-class Doubt(Enum):
+class NoiseReason(Enum):
     """The reasons not to trust a signal. A busy host leaves it extreme findings; every other reason leaves none."""
 
     CONSOLE_DELAYED = "the console itself is short of CPU time"
@@ -67,34 +67,34 @@ class Noise:
         self._unlinked_at = {f.component: f.seen for f in strong if f.symptom is Symptom.PEERS_LOST}
         self._is_busy = is_host_busy(cluster) or any(f.symptom is Symptom.ALL_LATE for f in active)
 
-    def find_doubt(self, signal: Signal, component: str | None = None) -> Doubt | None:
+    def find_noise_reason(self, signal: Signal, component: str | None = None) -> NoiseReason | None:
         """Return the gravest reason not to trust a signal of a component; None if there is none."""
-        return next(self._list_doubts(signal, component or ""), None)
+        return next(self._list_noise_reasons(signal, component or ""), None)
 
     def is_void(self, signal: Signal, component: str | None = None) -> bool:
         """Return whether the signal says nothing at all now, so that a detector must not learn from it either."""
-        return self.find_doubt(signal, component) not in (None, Doubt.BUSY_HOST)
+        return self.find_noise_reason(signal, component) not in (None, NoiseReason.BUSY_HOST)
 
-    def _list_doubts(self, signal: Signal, name: str) -> Iterator[Doubt]:
+    def _list_noise_reasons(self, signal: Signal, name: str) -> Iterator[NoiseReason]:
         cluster = self._cluster
         if signal in _TIMED_SIGNALS and is_console_delayed(cluster):
-            yield Doubt.CONSOLE_DELAYED
+            yield NoiseReason.CONSOLE_DELAYED
         if signal is Signal.TIMEOUT and self._is_silence_common:
-            yield Doubt.ALL_SILENT
+            yield NoiseReason.ALL_SILENT
         if signal is Signal.TIMEOUT and name not in self._suspects and self._is_scraped(name):
-            yield Doubt.SCRAPE
+            yield NoiseReason.SCRAPE
         if signal in (Signal.PD, Signal.HEARTBEATS) and not self._is_pd_answering:
-            yield Doubt.PD_UNREACHABLE
+            yield NoiseReason.PD_UNREACHABLE
         changes = (cluster.leader_changed, cluster.pd_resumed)
         if signal is Signal.HEARTBEATS and any(t is not None and cluster.t - t < OLD_HEARTBEATS_S for t in changes):
-            yield Doubt.PD_NEW
+            yield NoiseReason.PD_NEW
         if signal is Signal.REQUESTS and cluster.t - self._stalled_at < RETRYING_S:
-            yield Doubt.RETRIES
+            yield NoiseReason.RETRIES
         if signal is Signal.TRAFFIC and cluster.t - self._out_at < CATCH_UP_S:
-            yield Doubt.RETRIES
+            yield NoiseReason.RETRIES
         # Where the kernel measures no path, delays are the only signal of the network, and have to do.
         if self._is_busy and (signal in _SLOWED_BY_HOST or (signal in _OF_NETWORK and self._has_path(name))):
-            yield Doubt.BUSY_HOST
+            yield NoiseReason.BUSY_HOST
 
     def _is_scraped(self, name: str) -> bool:
         if not may_wait_for_scrape(name, self._cluster):

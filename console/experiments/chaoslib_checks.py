@@ -14,10 +14,10 @@ from typing import Any
 from console.boundary.shapes import read_list, read_mapping
 from console.model.text import clean_line
 
-Complaint = tuple[str, str]  # the field's path, as in `method/0/provider`, and a message
+FieldProblem = tuple[str, str]  # the field's path, as in `method/0/provider`, and a message
 
 
-def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> list[Complaint]:
+def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> list[FieldProblem]:
     """Return every complaint of the library, in the file's order.
 
     No activity is run, but the modules that the file names are imported.
@@ -35,7 +35,7 @@ def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any])
     return found or list(_check_whole(experiment, variables))
 
 
-def _run_check(path: str, check: Callable[[], Any]) -> Iterator[Complaint]:
+def _run_check(path: str, check: Callable[[], Any]) -> Iterator[FieldProblem]:
     """Yield the exception of a check as a complaint. A file may hold anything, so a check may raise anything."""
     try:
         check()
@@ -54,7 +54,7 @@ def _describe_error(error: Exception) -> str:
     return f"{type(error).__name__}: {words}" if words else type(error).__name__
 
 
-def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     from chaoslib.extension import validate_extensions
 
     for name, kind, what in (
@@ -78,7 +78,7 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
         yield from _run_check(f"extensions/{n}", lambda block=block: validate_extensions({"extensions": [block]}))  # type: ignore[misc]
 
 
-def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
     from chaoslib.configuration import load_configuration
     from chaoslib.secret import load_secrets
 
@@ -101,7 +101,7 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
             )
 
 
-def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     from chaoslib.hypothesis import ensure_hypothesis_is_valid, ensure_hypothesis_tolerance_is_valid
 
     block = experiment.get("steady-state-hypothesis")
@@ -123,7 +123,7 @@ def _check_hypothesis(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
         yield from _run_check(f"{path}/tolerance", lambda t=tolerance: ensure_hypothesis_tolerance_is_valid(t))  # type: ignore[misc]
 
 
-def _check_activities(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_activities(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     names = {a["name"] for a in _list_referable(experiment) if isinstance(a, dict) and isinstance(a.get("name"), str)}
     for part in ("method", "rollbacks"):
         for n, activity in enumerate(read_list(experiment.get(part))):
@@ -138,7 +138,7 @@ def _list_referable(experiment: Mapping[str, Any]) -> list[Any]:
     return [*read_list(experiment.get("method")), *read_list(block.get("probes"))]
 
 
-def _check_activity(path: str, activity: Any) -> Iterator[Complaint]:
+def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
     from chaoslib.activity import ensure_activity_is_valid
 
     if not isinstance(activity, dict):
@@ -180,7 +180,7 @@ def _find_field(message: str, activity: Mapping[str, Any]) -> str:
     return "/provider" if message.startswith("a ") and "activity must have a" in message else ""
 
 
-def _check_controls(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_controls(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     block = read_mapping(experiment.get("steady-state-hypothesis"))
     holders: list[tuple[str, Any]] = [("", experiment), ("steady-state-hypothesis/", block)]
     holders += [(f"steady-state-hypothesis/probes/{n}/", p) for n, p in enumerate(read_list(block.get("probes")))]
@@ -199,7 +199,7 @@ def _check_controls(experiment: Mapping[str, Any]) -> Iterator[Complaint]:
         yield from _check_control(path, control, names)
 
 
-def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[Complaint]:
+def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldProblem]:
     from chaoslib.control import validate_controls
 
     if not isinstance(control, dict):
@@ -222,7 +222,7 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[Compla
         yield f"{path}/provider/module", f"could not import: {message}"
 
 
-def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[Complaint]:
+def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) -> Iterator[FieldProblem]:
     """Check the whole file, for complaints that no part has raised."""
     from chaoslib.experiment import ensure_experiment_is_valid
 

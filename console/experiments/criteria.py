@@ -352,11 +352,11 @@ class Criterion:
         passed = _compare(actual, self.op, self.value)
         if passed and metric.read_stall is not None and not is_counted_by_client(measures.samples):
             return CriterionVerdict(str(self), "not measured", None, _NO_CLIENT)
-        if passed and (doubt := self._find_doubt(measures)):
+        if passed and (doubt := self._find_noise_reason(measures)):
             return CriterionVerdict(str(self), "not measured", None, doubt)
         return CriterionVerdict(str(self), _format_value(actual, metric.unit), passed, meaning)
 
-    def _find_doubt(self, measures: RunMeasures) -> str:
+    def _find_noise_reason(self, measures: RunMeasures) -> str:
         """Return why a coverage that passes may be PD's state from before the fault; empty if it can be trusted."""
         list_decisive = CRITERION_METRICS[self.metric].list_decisive
         if list_decisive is None or self.op in ("<", "<="):  # outdated leaders only make a coverage too high

@@ -13,7 +13,7 @@ import msgspec
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.faults.fault_catalogue import FAULTS
-from console.model.cluster import ClientComplaint, Cluster, Store
+from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, evaluate_components
 from console.model.consistency import CheckState
@@ -36,7 +36,7 @@ from console.model.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu
 from console.model.quantity import parse_size
-from console.model.vocabulary import Complaint
+from console.model.vocabulary import ClientErrorKind
 
 
 class EffectWatch:
@@ -45,7 +45,7 @@ class EffectWatch:
     def __init__(self) -> None:
         self._before = self._under_fault = self._latest = Cluster()
         # A cluster holds only the newest burst of errors, so the earlier ones are kept here, by their start.
-        self._bursts = defaultdict[tuple[str, Complaint], dict[float, ClientComplaint]](dict)
+        self._bursts = defaultdict[tuple[str, ClientErrorKind], dict[float, ClientErrorBurst]](dict)
 
     def add_cluster(self, cluster: Cluster, *, injected: bool, reverted: bool) -> None:
         """Add the cluster of one sample."""

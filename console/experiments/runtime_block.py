@@ -8,18 +8,18 @@ from typing import Any
 from console.model.experiment import HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES, Runtime, Step
 from console.model.text import find_nearest
 
-Complaint = tuple[str, str]
+FieldProblem = tuple[str, str]
 _BY_OLD_NAME = {"continously": "continuously"}  # the released command still accepts this spelling
 _FREQUENCY_S = (0.1, 600.0)
 
 
-def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Runtime, list[Complaint]]:
+def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Runtime, list[FieldProblem]]:
     """Return how a file is to be run, and the errors in its block.
 
     Args:
         asked: Fields of `Runtime` from the command line, which override the file.
     """
-    wrong: list[Complaint] = []
+    wrong: list[FieldProblem] = []
     block = _read_mapping(data.get("runtime"), "runtime", wrong)
     hypothesis = _read_mapping(block.get("hypothesis"), "runtime/hypothesis", wrong)
     rollbacks = _read_mapping(block.get("rollbacks"), "runtime/rollbacks", wrong)
@@ -41,7 +41,7 @@ def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Run
     return Runtime(**{**named, "frequency_s": float(frequency), "fail_fast": fast, **given}), wrong
 
 
-def _read_mapping(value: Any, path: str, wrong: list[Complaint]) -> Mapping[str, Any]:
+def _read_mapping(value: Any, path: str, wrong: list[FieldProblem]) -> Mapping[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, Mapping):
@@ -50,7 +50,7 @@ def _read_mapping(value: Any, path: str, wrong: list[Complaint]) -> Mapping[str,
     return value
 
 
-def _read_strategy(block: Mapping[str, Any], path: str, allowed: Sequence[str], wrong: list[Complaint]) -> str:
+def _read_strategy(block: Mapping[str, Any], path: str, allowed: Sequence[str], wrong: list[FieldProblem]) -> str:
     value = block.get("strategy")
     value = "default" if value is None else _BY_OLD_NAME.get(str(value), value)
     if value in allowed:

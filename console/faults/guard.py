@@ -29,7 +29,7 @@ LATE_ANSWER_S = 2.0  # how long the answer of the last period may still be on it
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
+class GuardInput:
     """A request and the state of the cluster, as the guard's rules evaluate them."""
 
     fault: Fault
@@ -54,7 +54,7 @@ class Situation:
     extra: Mapping[str, str] = field(default_factory=dict)
 
 
-def find_refusal(situation: Situation) -> Refusal | None:
+def find_refusal(situation: GuardInput) -> Refusal | None:
     """Return the refusal of the first rule that fails, or None."""
     for code, rule in GUARD_RULES:
         if sentence := rule(situation):
@@ -62,7 +62,7 @@ def find_refusal(situation: Situation) -> Refusal | None:
     return None
 
 
-def is_refused_only_for_replicas(situation: Situation) -> bool:
+def is_refused_only_for_replicas(situation: GuardInput) -> bool:
     """Return whether the request would pass if the replicas that lag behind had caught up."""
     return find_refusal(situation) is not None and find_refusal(replace(situation, shortage=ReplicaShortage())) is None
 
@@ -75,20 +75,20 @@ def describe_disarmed(reason: str) -> str:
     return f"the console is disarmed; arm it first with the key A or `chaos-console arm REASON` (cause: {reason})"
 
 
-def _check_read_only(situation: Situation) -> str | None:
+def _check_read_only(situation: GuardInput) -> str | None:
     return f"this console is read-only: {situation.read_only}" if situation.read_only else None
 
 
-def _check_armed(situation: Situation) -> str | None:
+def _check_armed(situation: GuardInput) -> str | None:
     return describe_disarmed(situation.disarmed) if situation.disarmed else None
 
 
-def _check_journal_writable(situation: Situation) -> str | None:
+def _check_journal_writable(situation: GuardInput) -> str | None:
     reason = f"the journal cannot be written ({situation.unwritable}), so a fault could not be reverted after a crash"
     return reason if situation.unwritable else None
 
 
-def _check_availability(situation: Situation) -> str | None:
+def _check_availability(situation: GuardInput) -> str | None:
     return (
         None
         if situation.availability.ok
@@ -96,7 +96,7 @@ def _check_availability(situation: Situation) -> str | None:
     )
 
 
-def _check_any_target(situation: Situation) -> str | None:
+def _check_any_target(situation: GuardInput) -> str | None:
     there = ", ".join(c.service for c in situation.instances if c.role in situation.fault.targets)
     return (
         None
@@ -118,15 +118,15 @@ def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[Ins
     return f"{', '.join(unlabelled)}: {missing}" if unlabelled else ""
 
 
-def _check_environment(situation: Situation) -> str | None:
+def _check_environment(situation: GuardInput) -> str | None:
     return describe_forbidden(situation.instances, (), "") or None
 
 
-def _check_allow_label(situation: Situation) -> str | None:
+def _check_allow_label(situation: GuardInput) -> str | None:
     return describe_forbidden((), situation.targets, situation.missing_permission) or None
 
 
-def _check_target_role(situation: Situation) -> str | None:
+def _check_target_role(situation: GuardInput) -> str | None:
     roles = situation.fault.targets
     wrong = [t for t in situation.targets if t.role not in roles]
     if wrong:
@@ -144,7 +144,7 @@ def _check_target_role(situation: Situation) -> str | None:
     return None
 
 
-def _check_network_owner(situation: Situation) -> str | None:
+def _check_network_owner(situation: GuardInput) -> str | None:
     """Refuse a network fault on a shared network: on the host's, it would hit the whole machine, SSH included."""
     if situation.fault.family != "network":
         return None
@@ -164,7 +164,7 @@ def _check_network_owner(situation: Situation) -> str | None:
     return None
 
 
-def _check_parameters(situation: Situation) -> str | None:
+def _check_parameters(situation: GuardInput) -> str | None:
     return describe_wrong_parameter(situation.fault, situation.params)
 
 
@@ -182,7 +182,7 @@ def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | 
     return None
 
 
-def _check_duration(situation: Situation) -> str | None:
+def _check_duration(situation: GuardInput) -> str | None:
     return describe_wrong_duration(situation.duration_s)
 
 
@@ -193,12 +193,12 @@ def describe_wrong_duration(seconds: float) -> str | None:
     return None
 
 
-def _check_running(situation: Situation) -> str | None:
+def _check_running(situation: GuardInput) -> str | None:
     down = [t for t in situation.targets if not t.running or t.paused]
     return f"{down[0].service} is {down[0].state_text} already" if down else None
 
 
-def _check_stuck_injections(situation: Situation) -> str | None:
+def _check_stuck_injections(situation: GuardInput) -> str | None:
     stuck = [i for i in situation.live if i.state.stuck]
     if stuck:
         return (
@@ -208,7 +208,7 @@ def _check_stuck_injections(situation: Situation) -> str | None:
     return None
 
 
-def _check_conflict(situation: Situation) -> str | None:
+def _check_conflict(situation: GuardInput) -> str | None:
     for injection in situation.live:
         if _is_in_conflict(situation, injection):
             if injection.state.undone:
@@ -220,7 +220,7 @@ def _check_conflict(situation: Situation) -> str | None:
     return None
 
 
-def _is_in_conflict(situation: Situation, injection: Injection) -> bool:
+def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
     """A background fault belongs to all of PD, whichever member was named. So only its own kind is in its way."""
     if situation.fault.is_background or injection.kind in BACKGROUND_KINDS:
         return injection.kind == situation.fault.kind
@@ -228,7 +228,7 @@ def _is_in_conflict(situation: Situation, injection: Injection) -> bool:
     return any(t.container_id in target_ids for t in injection.targets)
 
 
-def _check_blast_radius(situation: Situation) -> str | None:
+def _check_blast_radius(situation: GuardInput) -> str | None:
     if situation.fault.is_background and len(situation.targets) == 1:
         return None
     counted = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
@@ -241,7 +241,7 @@ def _check_blast_radius(situation: Situation) -> str | None:
     return None
 
 
-def _check_monitoring(situation: Situation) -> str | None:
+def _check_monitoring(situation: GuardInput) -> str | None:
     for source in situation.cluster.sources.values():
         if not is_instance_source(source.name) and source.name != "probes":
             continue
@@ -255,7 +255,7 @@ def _check_monitoring(situation: Situation) -> str | None:
     return None
 
 
-def _check_quorum(situation: Situation) -> str | None:
+def _check_quorum(situation: GuardInput) -> str | None:
     if situation.allow_quorum_loss or not situation.fault.removes_target:
         return None
     # A fault that goes one by one takes each target away alone, so each is evaluated alone.
@@ -269,7 +269,7 @@ def _check_quorum(situation: Situation) -> str | None:
     return None
 
 
-def _check_last_replicas(situation: Situation, targets: Sequence[InstanceFacts]) -> str | None:
+def _check_last_replicas(situation: GuardInput, targets: Sequence[InstanceFacts]) -> str | None:
     """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
     taken = {t.service for t in targets if t.role is Role.STORE}
     replicas = situation.placement.most_voters
@@ -291,7 +291,7 @@ def _check_last_replicas(situation: Situation, targets: Sequence[InstanceFacts])
     return None
 
 
-def _check_majority(situation: Situation, targets: Sequence[InstanceFacts], role: Role) -> str | None:
+def _check_majority(situation: GuardInput, targets: Sequence[InstanceFacts], role: Role) -> str | None:
     """Check that PD, or every region, keeps its majority. Unhealthy members count as lost, whatever the cause.
 
     A region's voters can be on any stores that its rules admit, so the worst such choice counts.
@@ -318,18 +318,18 @@ def _check_majority(situation: Situation, targets: Sequence[InstanceFacts], role
     return None
 
 
-def _list_voters(situation: Situation, role: Role) -> list[InstanceFacts]:
+def _list_voters(situation: GuardInput, role: Role) -> list[InstanceFacts]:
     """Return the instances that may have a vote. One that PD does not list has none."""
     return [c for c in situation.instances if c.role is role and not is_stranger(situation.cluster, c.service)]
 
 
-def _find_lost_voters(situation: Situation, role: Role) -> set[str]:
+def _find_lost_voters(situation: GuardInput, role: Role) -> set[str]:
     """Return the members that cannot vote at present."""
     voters = _list_voters(situation, role)
     return {c.service for c in voters if not c.running or c.paused or _is_unhealthy(situation.cluster, c)}
 
 
-def _find_lost_elsewhere(situation: Situation, role: Role) -> set[str]:
+def _find_lost_elsewhere(situation: GuardInput, role: Role) -> set[str]:
     """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
     unlisted = list_unlisted(situation.cluster, role)
     return {name for name in unlisted if evaluate_component(situation.cluster, name, role).failing}
@@ -340,7 +340,7 @@ def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
     return health.failing or health.condition is Condition.LEAVING  # its replicas are on their way to other stores
 
 
-GUARD_RULES: tuple[tuple[str, Callable[[Situation], str | None]], ...] = (
+GUARD_RULES: tuple[tuple[str, Callable[[GuardInput], str | None]], ...] = (
     ("READ_ONLY", _check_read_only),
     ("DISARMED", _check_armed),
     ("NO_JOURNAL", _check_journal_writable),
@@ -362,7 +362,7 @@ GUARD_RULES: tuple[tuple[str, Callable[[Situation], str | None]], ...] = (
 REFUSAL_CODES = tuple(code for code, _ in GUARD_RULES)
 
 
-def describe_quorum_effect(situation: Situation) -> str:
+def describe_quorum_effect(situation: GuardInput) -> str:
     """Return one sentence for the preview: whether PD and the regions keep their majority."""
     if not situation.fault.removes_target or not situation.targets:
         return "no majority is touched"

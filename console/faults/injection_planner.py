@@ -24,7 +24,7 @@ from console.tikv.names import HOTTEST_STORE
 from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
 from .fault_catalogue import FAULTS
-from .guard import Situation
+from .guard import GuardInput
 from .kind import FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl
 from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
@@ -100,7 +100,7 @@ class InjectionPlanner:
             return OWN_LOAD_KINDS[request.kind]
         return self._kinds.get(request.kind)
 
-    async def _predict_effect(self, situation: Situation) -> Effect:
+    async def _predict_effect(self, situation: GuardInput) -> Effect:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
@@ -150,7 +150,7 @@ class InjectionPlanner:
         except PlatformError as error:
             return Refusal("NOT_HERE", str(error))
 
-    async def _plan_settings(self, situation: Situation) -> SettingsUndo:
+    async def _plan_settings(self, situation: GuardInput) -> SettingsUndo:
         targets = situation.targets
         of_repair = await plan_down_time(self._lab, targets, situation.params.get(DOWN_TIME, 0), situation.live)
         of_logs = await plan_log_limit(self._lab, targets, situation.params.get(LOG_LIMIT, 0), situation.live)
@@ -170,7 +170,7 @@ class InjectionPlanner:
 
     async def _wait_for_replicas(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, read_cluster: ClusterReader
-    ) -> Situation:
+    ) -> GuardInput:
         """Return the situation. While only lagging replicas forbid the request, read all of it anew for a while."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + REPLICA_WAIT_S
@@ -182,7 +182,7 @@ class InjectionPlanner:
 
     async def _read_situation(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, cluster: Cluster, now: float
-    ) -> Situation:
+    ) -> GuardInput:
         control = self._control
         # A preview and the injection after it use the same seed, so the previewed targets are the ones injected.
         rng = random.Random(f"{self._seed}:{self._request_count}")
@@ -215,7 +215,7 @@ class InjectionPlanner:
             availability = await control.check_availability(request.kind, {t.host for t in targets})
         defaults = {p.name: p.default for p in kind.spec.params}
         removes_store = kind.spec.removes_target and any(t.role is Role.STORE for t in targets)
-        return Situation(
+        return GuardInput(
             fault=kind.spec,
             params={**defaults, **request.params},
             duration_s=request.duration_s if request.duration_s is not None else kind.choose_duration(targets),
@@ -245,7 +245,7 @@ class InjectionPlanner:
         return None if region is None else await self._lab.pd_queries.find_region_stores(region)
 
     async def _plan_injection(
-        self, kind: FaultKind[Any, Any], situation: Situation, target: InstanceFacts, settings: SettingsUndo
+        self, kind: FaultKind[Any, Any], situation: GuardInput, target: InstanceFacts, settings: SettingsUndo
     ) -> Injection:
         spec = _build_spec(self._lab.create_id(), situation)
         undo = await kind.plan(self._lab.at_host(target.host), target, spec) | settings
@@ -272,7 +272,7 @@ class InjectionPlanner:
         )
 
 
-def _choose_lifetime_s(situation: Situation) -> float:
+def _choose_lifetime_s(situation: GuardInput) -> float:
     """Return the seconds until an injection expires.
 
     A fault that ends with its call gets the time that the call may take: expiring sooner would end nothing, and report
@@ -283,7 +283,7 @@ def _choose_lifetime_s(situation: Situation) -> float:
     return situation.duration_s
 
 
-def _build_spec(injection: str, situation: Situation) -> InjectionSpec:
+def _build_spec(injection: str, situation: GuardInput) -> InjectionSpec:
     return InjectionSpec(
         injection,
         situation.params,

@@ -18,7 +18,7 @@ from console.model.crash import LoggedEnd
 from console.model.observation import PROXY_FORBIDS
 from console.model.platform import PlatformError
 from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
-from console.observe.instance_source import SourceOutlet, poll_instances
+from console.observe.instance_source import SourceSink, poll_instances
 from console.settings import Settings
 from console.tikv.address import PD_PORT
 from console.tikv.pd_client import PdClient
@@ -164,9 +164,9 @@ class Lab(ABC):
         """Return the control over the process of an instance."""
         raise PlatformError(f"{instance[:12]} cannot be started or stopped from here")
 
-    async def observe(self, outlet: SourceOutlet) -> None:
+    async def observe(self, sink: SourceSink) -> None:
         """Emit the states and events of the instances and write down their addresses, until cancelled."""
-        await poll_instances(self.list_reachable, outlet)
+        await poll_instances(self.list_reachable, sink)
 
     async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
         """Return the host and port at which this machine reaches a TCP port of an instance."""

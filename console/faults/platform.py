@@ -26,7 +26,7 @@ NOT_OFFERED = "the platform of this cluster has no way to cause it"
 
 
 @dataclass(frozen=True, slots=True)
-class WantedLab:
+class LabSelector:
     """The cluster that an operator asks for; each part may be empty."""
 
     address: str = ""
@@ -115,7 +115,7 @@ class Platform(ABC, Generic[LabT]):
         Raises PlatformError, TlsError.
         """
 
-    async def find_lab(self, wanted: WantedLab) -> LabT:
+    async def find_lab(self, wanted: LabSelector) -> LabT:
         """Return the lab for a session. Raises OpenError, NoClusterError, PlatformError, TlsError."""
         return self.open_lab(wanted.address, wanted.address, wanted.project or "lab", wanted.settings)
 
@@ -128,7 +128,7 @@ class Platform(ABC, Generic[LabT]):
 
     async def check_setup(self, address: str, settings: Settings) -> list[DoctorCheck]:
         """Check what the console needs here, for `doctor`. Raises OpenError, PlatformError, TlsError."""
-        lab = await self.find_lab(WantedLab(address, settings=settings))
+        lab = await self.find_lab(LabSelector(address, settings=settings))
         try:
             return [DoctorCheck(lab.platform, True, f"{len(await lab.list_instances())} components at {address}")]
         finally:

@@ -15,7 +15,7 @@ from typing import Any
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
-from console.storage.journal import Journal, OvertakenError
+from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
 
@@ -110,7 +110,7 @@ async def revert_one(
         try:
             await journal.move(injection, InjectionEvent.WITHDRAWN, NOT_BEGUN_REASON)
             return recorder.build_result(Outcome.COMPLETE, NOT_BEGUN_REASON)
-        except OvertakenError:  # its console has just begun to apply it
+        except ConcurrentUpdateError:  # its console has just begun to apply it
             injection = recorder.injection = await journal.get(injection.id) or injection
         except StorageError:
             return await recorder.record(InjectionEvent.RECOVERED, NOT_BEGUN_REASON)
@@ -124,7 +124,7 @@ async def revert_one(
     try:
         with expect_cluster(read_undo(injection).get("cluster_id", "")):
             return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
-    except OvertakenError:
+    except ConcurrentUpdateError:
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
 
 
@@ -171,7 +171,7 @@ async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -
     """
     try:
         return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
-    except OvertakenError:
+    except ConcurrentUpdateError:
         raise
     except StorageError:
         return injection
@@ -239,7 +239,7 @@ async def _undo_and_verify(
     was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)
-    except OvertakenError:
+    except ConcurrentUpdateError:
         if on_undone is not None:
             on_undone(recorder.injection)
         raise

@@ -17,7 +17,7 @@ from .crash import Crash
 from .observation import DOCKER, PLATFORM_SOURCES, Reach
 from .platform import DEFAULT_PLATFORM, Traits, load_traits
 from .reads import OwnReads
-from .vocabulary import Complaint
+from .vocabulary import ClientErrorKind
 
 REGION_LIST_KIND = "region-list"  # of the observation
 SQL_SERVERS_KIND = "sql-servers"
@@ -243,12 +243,12 @@ class Interval(Struct, frozen=True):
     scraped_at: float | None = None
 
 
-class ClientComplaint(Struct, frozen=True):
+class ClientErrorBurst(Struct, frozen=True):
     """Messages of one class in the workload's log about one address; `at` is the time of the latest."""
 
     at: float
     first: float
-    kind: Complaint
+    kind: ClientErrorKind
     address: str
     count: int = 1
 
@@ -290,7 +290,7 @@ class Workload(Struct, frozen=True):
     counters: SummaryCounters = SummaryCounters()
     last_line: float | None = None  # time of the latest line of any kind
     last_summary: float | None = None  # time of the latest complete summary
-    complaints: Mapping[tuple[str, Complaint], ClientComplaint] = EMPTY_MAPPING  # (service, kind)
+    complaints: Mapping[tuple[str, ClientErrorKind], ClientErrorBurst] = EMPTY_MAPPING  # (service, kind)
     malformed: int = 0
     not_understood: int = 0  # lines that are neither summary nor log nor property
     suppressed: int = 0

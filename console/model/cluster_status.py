@@ -36,7 +36,7 @@ from .vocabulary import FaultWord
 _ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
 
 
-class Harm(IntEnum):
+class Impact(IntEnum):
     """What clients and data suffer, the least first."""
 
     NONE = auto()
@@ -52,7 +52,7 @@ class Harm(IntEnum):
 class State:
     """The one state of the cluster."""
 
-    harm: Harm
+    impact: Impact
     words: str  # such as `a store lost` or `clients stalled for 9 s`
 
 
@@ -85,9 +85,9 @@ class ClusterStatus:
 
     def raise_severity(self, severity: str) -> str:
         """Return the severity of the gravest open cause, which is never below the state."""
-        if self.state.harm >= Harm.STALLED:
+        if self.state.impact >= Impact.STALLED:
             return "critical"
-        if self.state.harm is Harm.SLOWED or self.lost:
+        if self.state.impact is Impact.SLOWED or self.lost:
             return max(severity, "warning", key=SEVERITIES.index)
         return severity
 
@@ -189,12 +189,12 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     who = "reads" if series.is_by_reads else "clients"
     loss = series.present_loss
     if loss is not None and loss.stall.present_s:
-        return State(Harm.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
+        return State(Impact.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
-        return State(Harm.SLOWED, f"{who} slowed")
+        return State(Impact.SLOWED, f"{who} slowed")
     if began is not None and build_client_stats(cluster, began, None).is_slowed:
-        return State(Harm.SLOWED, f"{who} wait longer")  # at the usual rate
+        return State(Impact.SLOWED, f"{who} wait longer")  # at the usual rate
     return None
 
 
@@ -207,22 +207,22 @@ def _evaluate_state(
     """Return the worst that holds."""
     check = view.cluster.consistency
     if check is not None and check.analysis.verdict is Verdict.VIOLATED:
-        return State(Harm.VIOLATED, "data violated")
+        return State(Impact.VIOLATED, "data violated")
     if view.level is Level.BLIND:
-        return State(Harm.UNKNOWN, "state unknown")
-    if client_state is not None and client_state.harm is Harm.STALLED:
+        return State(Impact.UNKNOWN, "state unknown")
+    if client_state is not None and client_state.impact is Impact.STALLED:
         return client_state
     if find_lost_majority(view.cluster) is not None:
-        return State(Harm.STALLED, "majority lost")
+        return State(Impact.STALLED, "majority lost")
     if client_state is not None:
         return client_state
     if words := _describe_unhealthy(view.cluster, unhealthy_components):
-        return State(Harm.DEGRADED, words)
+        return State(Impact.DEGRADED, words)
     if causes and all(cause.is_over and not cause.is_in_force for cause in causes):
-        return State(Harm.RECOVERING, "recovering")
+        return State(Impact.RECOVERING, "recovering")
     if causes or view.level is not Level.GREEN:
-        return State(Harm.DEGRADED, "degraded")
-    return State(Harm.NONE, "healthy")
+        return State(Impact.DEGRADED, "degraded")
+    return State(Impact.NONE, "healthy")
 
 
 def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, ComponentStatus]) -> str:

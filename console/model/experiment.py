@@ -13,22 +13,22 @@ from .crash import Crash
 from .exit_codes import ExitCode
 from .fault import Outcome
 from .scratch import ScratchSpec
-from .vocabulary import Complaint
+from .vocabulary import ClientErrorKind
 
 FAILED_AT_ONCE = "failed at once"
 TIMED_OUT = "timed out"
 OTHER_ERROR = "other"
 # A client can try another store after an error that comes at once; a time-out first costs it its whole deadline.
 ERROR_CLASSES = {
-    Complaint.REFUSED: FAILED_AT_ONCE,
-    Complaint.RESET: FAILED_AT_ONCE,
-    Complaint.NO_SUCH_HOST: FAILED_AT_ONCE,
-    Complaint.NO_CONNECTION: FAILED_AT_ONCE,
-    Complaint.BUSY: FAILED_AT_ONCE,
-    Complaint.TIMED_OUT: TIMED_OUT,
-    Complaint.KEEPALIVE: TIMED_OUT,
-    Complaint.DEADLINE: TIMED_OUT,
-    Complaint.PD_ERROR: OTHER_ERROR,
+    ClientErrorKind.REFUSED: FAILED_AT_ONCE,
+    ClientErrorKind.RESET: FAILED_AT_ONCE,
+    ClientErrorKind.NO_SUCH_HOST: FAILED_AT_ONCE,
+    ClientErrorKind.NO_CONNECTION: FAILED_AT_ONCE,
+    ClientErrorKind.BUSY: FAILED_AT_ONCE,
+    ClientErrorKind.TIMED_OUT: TIMED_OUT,
+    ClientErrorKind.KEEPALIVE: TIMED_OUT,
+    ClientErrorKind.DEADLINE: TIMED_OUT,
+    ClientErrorKind.PD_ERROR: OTHER_ERROR,
 }
 
 
@@ -36,7 +36,7 @@ class ConnectionErrors(NamedTuple):
     """The lines of one kind about one component in the client's log. Times are seconds since the first injection."""
 
     component: str
-    error: Complaint
+    error: ClientErrorKind
     lines: int
     first_s: float
     last_s: float

@@ -131,7 +131,7 @@ class Playback:
     evaluated: float | None = None  # seconds that can be shown so far; None: all
 
 
-class Sight(StrEnum):
+class ChapterFocus(StrEnum):
     """The pane or screen that a chapter talks about; a pane's value is its id."""
 
     TOPOLOGY = "topology"
@@ -159,7 +159,7 @@ class Chapter:
     following: str = ""
     passes: bool = False
     until: float | None = None
-    sight: Sight | None = None  # the screen highlights or opens it
+    focus: ChapterFocus | None = None  # the screen highlights or opens it
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,9 +274,9 @@ class View:
         return self.timers[-1] if self.timers else None
 
     @property
-    def sight(self) -> Sight | None:
+    def focus(self) -> ChapterFocus | None:
         """The pane or screen that the present chapter talks about."""
-        return None if self.chapter is None else self.chapter.sight
+        return None if self.chapter is None else self.chapter.focus
 
     @property
     def active(self) -> tuple[Injection, ...]:

@@ -11,7 +11,7 @@ from enum import StrEnum
 from types import MappingProxyType
 
 
-class Complaint(StrEnum):
+class ClientErrorKind(StrEnum):
     """The kinds of error messages in the clients' log."""
 
     REFUSED = "refused"
@@ -114,7 +114,9 @@ class Symptom(StrEnum):
 
 
 # Built at import, so that a complaint without a symptom fails there.
-SYMPTOM_BY_COMPLAINT: Mapping[Complaint, Symptom] = MappingProxyType({c: Symptom(f"client-{c}") for c in Complaint})
+SYMPTOM_BY_COMPLAINT: Mapping[ClientErrorKind, Symptom] = MappingProxyType(
+    {c: Symptom(f"client-{c}") for c in ClientErrorKind}
+)
 
 
 class FaultWord(StrEnum):

@@ -20,7 +20,7 @@ _SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-con
 
 
 @dataclass(frozen=True, slots=True)
-class SourceOutlet:
+class SourceSink:
     """The session's side of a platform's source."""
 
     directory: ComponentAddresses  # the address book that the source writes
@@ -58,7 +58,7 @@ class InstanceReader(Protocol):
         """Yield the lines of an instance's output as they are written."""
         ...
 
-    async def observe(self, outlet: SourceOutlet) -> None:
+    async def observe(self, sink: SourceSink) -> None:
         """Emit the states, events and statistics of the instances and write down their addresses, until cancelled."""
         ...
 
@@ -90,26 +90,26 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
 class ListPublisher:
     """Emits lists of instances, with the events that lie between each and the one before."""
 
-    def __init__(self, source: str, outlet: SourceOutlet, period_s: float) -> None:
-        self.health = HealthReporter(source, outlet.emit, outlet.clock, period_s)
+    def __init__(self, source: str, sink: SourceSink, period_s: float) -> None:
+        self.health = HealthReporter(source, sink.emit, sink.clock, period_s)
         self.last: Sequence[InstanceFacts] = ()
         self._source = source
-        self._outlet = outlet
+        self._sink = sink
         self._notes: list[str] = []
 
     def publish(self, instances: Sequence[InstanceFacts]) -> None:
         """Pass on the present instances."""
-        self._outlet.directory.update(instances)
+        self._sink.directory.update(instances)
         self.health.report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
         for event in list_events(self.last, instances) if self.last else ():
             self._emit("event", event)
-            self._outlet.pace.resume_full_pace()
+            self._sink.pace.resume_full_pace()
         self.last = instances
         self._emit("containers", [build_row(c) for c in instances])
 
     def forget(self, name: str) -> None:
         """Make the session forget all that it knows of a server or of a source."""
-        self._outlet.directory.forget(name)
+        self._sink.directory.forget(name)
         self._emit(FORGOTTEN_KIND, name)
 
     def remove(self, name: str) -> None:
@@ -124,7 +124,7 @@ class ListPublisher:
             self._emit(NOTES_KIND, notes)
 
     def _emit(self, kind: str, data: Any) -> None:
-        self._outlet.emit(Observation(self._outlet.clock.now(), self._source, kind, data))
+        self._sink.emit(Observation(self._sink.clock.now(), self._source, kind, data))
 
 
 def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -> list[dict[str, Any]]:
@@ -150,14 +150,14 @@ def list_events(before: Sequence[InstanceFacts], now: Sequence[InstanceFacts]) -
     return events
 
 
-async def poll_instances(list_instances: Callable[[], Awaitable[list[InstanceFacts]]], outlet: SourceOutlet) -> None:
+async def poll_instances(list_instances: Callable[[], Awaitable[list[InstanceFacts]]], sink: SourceSink) -> None:
     """Observe a platform that tells of no change by itself, until cancelled."""
     period_s = PERIODS[Poll.INSTANCES].full
-    publisher = ListPublisher(PLATFORM, outlet, period_s)
+    publisher = ListPublisher(PLATFORM, sink, period_s)
 
     async def poll() -> None:
         while True:
             publisher.publish(await list_instances())
-            await outlet.clock.sleep(period_s)
+            await sink.clock.sleep(period_s)
 
     await supervise(PLATFORM, publisher.health, poll)

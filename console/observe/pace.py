@@ -1,6 +1,6 @@
 """The pace of requests: how often each poll is sent, and how many processes share the console's time.
 
-`PERIODS` has a line for each poll, by tempo. A few processes are asked as it says. Beyond that the total number of
+`PERIODS` has a line for each poll, by poll rate. A few processes are asked as it says. Beyond that the total number of
 requests per second stays the same, so that a large cluster costs the console little more than a small one. A process
 that does not answer well is asked as if it were alone; if there are many of them, the console itself may be short of
 time, so they share the limit too.
@@ -110,7 +110,7 @@ CALM_AFTER_ANSWERS = 100  # expected answers in a row, from all processes togeth
 LEARNING_ANSWERS = 120
 
 
-class Tempo(Enum):
+class PollRate(Enum):
     """How much there is to see. The first missing or slow answer brings back `FULL` for every poll."""
 
     FULL = auto()  # something happens, or happened a moment ago
@@ -135,7 +135,7 @@ class Poll(Enum):
 
 
 class Periods(NamedTuple):
-    """The seconds between two requests, by tempo."""
+    """The seconds between two requests, by poll rate."""
 
     full: float
     steady: float
@@ -195,7 +195,7 @@ class Pace:
                     self._turns.end_turn(turn)
                     turn = None
             while turn is None:
-                due = clock.get_next_due(began, period_s(), offset_s * (2 if self.tempo is Tempo.IDLE else 1))
+                due = clock.get_next_due(began, period_s(), offset_s * (2 if self.poll_rate is PollRate.IDLE else 1))
                 turn = await self._turns.wait_for_turn(
                     asyncio.get_running_loop().time() + clock.to_real_seconds(due - clock.now())
                 )
@@ -237,13 +237,13 @@ class Pace:
 
     def resume_full_pace(self) -> None:
         """Return to the full pace for a while, and wake everybody who waits for a turn: something has happened."""
-        if self.tempo is not Tempo.FULL:
+        if self.poll_rate is not PollRate.FULL:
             self._turns.wake_all()
         self._expected = 0
 
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the operator is idle. When that ends, everybody who waits longer because of it is woken."""
-        if self.tempo is Tempo.IDLE and not idle:
+        if self.poll_rate is PollRate.IDLE and not idle:
             self._turns.wake_all()
         self._operator_idle = idle
 
@@ -253,14 +253,14 @@ class Pace:
         return self._unhealthy
 
     @property
-    def tempo(self) -> Tempo:
-        """The present tempo."""
+    def poll_rate(self) -> PollRate:
+        """The present poll rate."""
         learning = self._answers < LEARNING_ANSWERS * min(self._number(), FULL_PACE_PROCESSES)
         if learning or self._expected < CALM_AFTER_ANSWERS:
-            return Tempo.FULL
+            return PollRate.FULL
         if self._unhealthy:
-            return Tempo.STEADY
-        return Tempo.IDLE if self._operator_idle else Tempo.CALM
+            return PollRate.STEADY
+        return PollRate.IDLE if self._operator_idle else PollRate.CALM
 
     def get_period(self, poll: Poll, *, share: float = 1.0, unit_s: float = 1.0) -> float:
         """Return the seconds between two requests.
@@ -272,8 +272,8 @@ class Pace:
         """
         periods = PERIODS[poll]
         full_s = periods.full * unit_s * share
-        chosen = {Tempo.STEADY: periods.steady, Tempo.CALM: periods.calm, Tempo.IDLE: periods.idle}
-        return max(full_s, unit_s * chosen.get(self.tempo, 0.0))
+        chosen = {PollRate.STEADY: periods.steady, PollRate.CALM: periods.calm, PollRate.IDLE: periods.idle}
+        return max(full_s, unit_s * chosen.get(self.poll_rate, 0.0))
 
     def get_share(self, name: str = "") -> float:
         """Return by which factor the requests to a process come later, because many processes share the limit."""

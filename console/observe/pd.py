@@ -36,7 +36,7 @@ from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnsw
 from . import probe
 from .clock import Clock
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
-from .pace import Pace, Poll, Tempo
+from .pace import Pace, Poll, PollRate
 from .supervised_source import Emit, HealthReporter, supervise
 from .tls_check import TlsCheck
 
@@ -71,7 +71,7 @@ STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores", reduce_stores),)
 # Only the stores that are leaving: a short answer, which shows as well whether a member reaches the leader.
 SHORT_STORE_POLLS = (PdPoll("stores", f"{PD_API}/stores?state=1", reduce_stores),)
 LISTED_STORES_PER_S = 250
-IDLE_LIST_FACTOR = 5  # times as long between two lists of more stores than that, while the tempo is idle
+IDLE_LIST_FACTOR = 5  # times as long between two lists of more stores than that, while the poll rate is idle
 VIEW_POLLS = (
     PdPoll("members", f"{PD_API}/members", reduce_members),
     PdPoll("health", f"{PD_API}/health", reduce_health, deadline_s=HEALTH_DEADLINE_S),
@@ -197,7 +197,7 @@ class PdMemberProbe:
     async def _request_stores(self) -> None:
         self._health.period_s = self._get_poll_period()
         lists_all = self._store_list.take_turn(
-            self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.tempo is Tempo.IDLE
+            self._clock.now(), has_answered=self._has_answered, is_idle=self._pace.poll_rate is PollRate.IDLE
         )
         self._has_answered = await self._request_all(STORE_POLLS if lists_all else SHORT_STORE_POLLS)
         if self._has_answered:

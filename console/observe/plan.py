@@ -21,8 +21,8 @@ from .addresses import ComponentAddresses
 from .clock import Clock
 from .crash_log import CrashLogSource
 from .host_pressure import HostSource
-from .instance_source import InstanceReader, SourceOutlet
-from .pace import PERIODS, Pace, Poll, Tempo
+from .instance_source import InstanceReader, SourceSink
+from .pace import PERIODS, Pace, Poll, PollRate
 from .pd import SQL_POLL, PdMemberProbe, StoreListTurn, reduce_answer
 from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
@@ -114,7 +114,7 @@ class Sources:
             lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls),
             lambda: self.asks_in_round,
         )
-        self._gathered = ObservationBuffer(emit, lambda: self._pace.tempo is Tempo.IDLE)
+        self._gathered = ObservationBuffer(emit, lambda: self._pace.poll_rate is PollRate.IDLE)
         self._plan = plan
         self._clock = clock
         self._emit = self._gathered.add
@@ -149,8 +149,8 @@ class Sources:
             self._emit(Observation(self._clock.now(), CONSOLE, "platform", self._plan.instances.platform))
             read = self._plan.instances.read_crash_log
             self._crash_log = CrashLogSource(read, self.directory.instances, self._clock, self._emit)
-            outlet = SourceOutlet(self.directory, self._clock, self._crash_log.pass_on, self._pace)
-            self._tasks.start("containers", self._plan.instances.observe(outlet))
+            sink = SourceSink(self.directory, self._clock, self._crash_log.pass_on, self._pace)
+            self._tasks.start("containers", self._plan.instances.observe(sink))
             load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
         else:

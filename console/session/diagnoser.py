@@ -14,7 +14,7 @@ import msgspec
 
 from console.boundary import caps, json_text, text_file
 from console.diagnose.llm.bundle import Bundle
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, ModelLook, NarrativeText, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError, NarrativeText, TokenUsage, ToolCall
 from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.diagnose.pipeline import DiagnosedIncident
@@ -213,7 +213,7 @@ class Diagnoser:
         elif isinstance(chunk, TokenUsage):
             cost = estimate_cost(run.author, chunk)
             self._set_run(replace(run, tokens_in=chunk.tokens_in, tokens_out=chunk.tokens_out, cost_usd=cost))
-        elif isinstance(chunk, ModelLook):
+        elif isinstance(chunk, ToolCall):
             self._set_run(replace(run, text=f"{run.text}{clean_line(chunk.line, 200)}\n"))
         elif isinstance(chunk, DiagnosisAnswer):
             note = "; ".join(n for n in (run.note, chunk.note) if n)
@@ -226,7 +226,7 @@ class Diagnoser:
             self._set_run(replace(self._run, status=status, error=error, finished=self._clock()))
 
 
-def save_looks(folder: Path, incident: str, looks: Sequence[ModelLook]) -> Path:
+def save_looks(folder: Path, incident: str, looks: Sequence[ToolCall]) -> Path:
     """Write the looks that the model made by itself beside its prompt, in a private file."""
     path = refuse_link(folder / f"prompt-{incident}-looks.json")
     rows = [{"tool": look.tool, "asked": look.asked, "said": look.message} for look in looks]

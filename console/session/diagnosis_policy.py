@@ -7,8 +7,8 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
-from console.diagnose.llm.bundle import CalmHistory, build_bundle
-from console.diagnose.llm.message import Chunk, ModelLook
+from console.diagnose.llm.bundle import BaselineHistory, build_bundle
+from console.diagnose.llm.message import Chunk, ToolCall
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, build_model_settings
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.narrative import compare_diagnoses
@@ -69,7 +69,7 @@ class DiagnosisPolicy:
             else ""
         )
         self._answered: set[str] = set()
-        self._calm = CalmHistory()
+        self._calm = BaselineHistory()
         self.max_answer_s = self._model.settings.whole_s
 
     def follow_incidents(self, now: float) -> list[DiagnosedIncident]:
@@ -162,9 +162,9 @@ class DiagnosisPolicy:
         if self._audit is not None:
             model = self._model.settings.model
             await self._audit("model", incident=diagnosed.incident.id, model=model, tokens=bundle.tokens)
-        looks: list[ModelLook] = []
+        looks: list[ToolCall] = []
         async for chunk in self._model.stream_diagnosis(bundle, FAULTS, self._look):
-            if isinstance(chunk, ModelLook):
+            if isinstance(chunk, ToolCall):
                 looks.append(chunk)
             yield chunk
         if looks:

@@ -10,7 +10,7 @@ from typing import Any
 from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.faults.lab_control import Policy
-from console.faults.platform import Platform, WantedLab, find_platform
+from console.faults.platform import LabSelector, Platform, find_platform
 from console.faults.scratch.record import find_running_record
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
@@ -51,7 +51,7 @@ async def find_wanted_lab(options: Options) -> Lab:
     if not address and not project and (scratch := find_running_record()) is not None:
         address = scratch.address
         project = scratch.name
-    wanted = WantedLab(address, project, options.cluster, options.sim is False, options.settings)
+    wanted = LabSelector(address, project, options.cluster, options.sim is False, options.settings)
     platform = choose_platform(address)
     try:
         lab: Lab = await platform.find_lab(wanted)

@@ -15,7 +15,7 @@ from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.component_health import evaluate_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
-from console.model.vocabulary import Complaint
+from console.model.vocabulary import ClientErrorKind
 
 from .operations import Operations
 from .resources import SessionResources
@@ -75,7 +75,9 @@ class ClientRestarter:
 def lacks_connection(cluster: Cluster) -> bool:
     """Return whether the client has lately said that it has no usable connection to a component."""
     complaints = cluster.workload.complaints.items()
-    return any(kind is Complaint.NO_CONNECTION and cluster.t - c.at < CHECK_PERIOD_S for (_, kind), c in complaints)
+    return any(
+        kind is ClientErrorKind.NO_CONNECTION and cluster.t - c.at < CHECK_PERIOD_S for (_, kind), c in complaints
+    )
 
 
 def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:

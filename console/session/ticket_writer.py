@@ -221,7 +221,7 @@ class TicketWriter:
             ticket = await tickets.find_ticket(db, before.ticket)
             component, symptom = (ticket.component, ticket.symptom) if ticket is not None else (component, symptom)
         recording = self._resources.recording
-        sighting = tickets.Sighting(
+        snapshot = tickets.IncidentSnapshot(
             lab=self.lab,
             project=self._resources.project,
             mode=self._resources.mode.value,
@@ -236,7 +236,7 @@ class TicketWriter:
         )
         if not self._written:
             await acquire_lease(db, self.lab, self._lease_name, self.who, 0.0)  # valid while this process runs
-        name = await tickets.record_sighting(db, self.who, sighting)
+        name = await tickets.record_incident(db, self.who, snapshot)
         if incident.ended is not None:
             entry = self._describe_end(incident.began, incident.ended)
             await tickets.record_end(db, self.who, name, self._to_wall_time(incident.ended), entry)

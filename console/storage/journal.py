@@ -64,7 +64,7 @@ async def acknowledge_damages(db: Database, who: str, reason: str) -> list[Damag
     return damages
 
 
-class OvertakenError(StorageError):
+class ConcurrentUpdateError(StorageError):
     """Another process has changed the injection in the meantime."""
 
 
@@ -131,7 +131,7 @@ class Journal:
                 (*columns.values(), after.id, before, not only_live),
             )
             if (before is not None or only_live) and not done.rowcount:
-                raise OvertakenError(f"injection {after.id} was changed by another process in the meantime")
+                raise ConcurrentUpdateError(f"injection {after.id} was changed by another process in the meantime")
             _add_step(db, after, note)
 
         await self._db.transact(change_row)
@@ -156,7 +156,7 @@ class Journal:
         """
         try:
             await self.move(injection, event, note, **changes)
-        except OvertakenError:
+        except ConcurrentUpdateError:
             raise
         except StorageError as error:
             self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)

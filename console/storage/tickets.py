@@ -42,7 +42,7 @@ def build_no_ticket_error(name: str) -> TicketError:
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class IncidentSnapshot:
     """An incident as one console sees it. `mode` and `project` identify the cluster. Times are Unix seconds."""
 
     lab: str
@@ -58,7 +58,7 @@ class Sighting:
     record: str = ""
 
 
-async def record_sighting(db: Database, who: str, s: Sighting) -> str:
+async def record_incident(db: Database, who: str, s: IncidentSnapshot) -> str:
     """Write an incident to its ticket and return the ticket's id. Raises StorageError.
 
     A new cause gets a new ticket. A known one gets another occurrence, or an update if the incident is still open.
@@ -66,7 +66,7 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
     evidence = json.dumps(clean_structure(list(s.evidence)))
     diagnosis = json.dumps(clean_structure(dict(s.diagnosis)))
 
-    def write_sighting(connection: Connection) -> str:
+    def write_incident(connection: Connection) -> str:
         old = _find_newest(connection, s)
         if old is None:
             return _open_ticket(connection, who, s, (evidence, diagnosis))
@@ -95,7 +95,7 @@ async def record_sighting(db: Database, who: str, s: Sighting) -> str:
         )
         return str(old["id"])
 
-    return await db.transact(write_sighting)
+    return await db.transact(write_incident)
 
 
 def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
@@ -234,7 +234,7 @@ async def find_similar_tickets(db: Database, lab: str, component: str, symptom: 
     return [_parse_ticket(r) for r in rows]
 
 
-def _find_newest(connection: Connection, s: Sighting) -> Row | None:
+def _find_newest(connection: Connection, s: IncidentSnapshot) -> Row | None:
     row: Row | None = connection.execute(
         "SELECT * FROM tickets WHERE lab = ? AND component = ? AND symptom = ? ORDER BY number DESC LIMIT 1",
         (s.lab, s.component, s.symptom),
@@ -247,7 +247,7 @@ def _find_row(connection: Connection, ticket: str) -> Row | None:
     return row
 
 
-def _open_ticket(connection: Connection, who: str, s: Sighting, texts: tuple[str, str]) -> str:
+def _open_ticket(connection: Connection, who: str, s: IncidentSnapshot, texts: tuple[str, str]) -> str:
     number = connection.execute("SELECT COALESCE(max(number), 0) + 1 FROM tickets").fetchone()[0]
     values = (
         f"T{number}",

@@ -5,18 +5,18 @@ from __future__ import annotations
 from enum import StrEnum
 
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
-from console.model.cluster_status import Harm
+from console.model.cluster_status import Impact
 from console.model.fault import Injection, InjectionState
 from console.model.view import Mode, View
 
-HARM_TONES = {
-    Harm.NONE: "ok",
-    Harm.RECOVERING: "info",
-    Harm.UNKNOWN: "info",
-    Harm.DEGRADED: "warn",
-    Harm.SLOWED: "warn",
-    Harm.STALLED: "bad",
-    Harm.VIOLATED: "bad",
+IMPACT_TONES = {
+    Impact.NONE: "ok",
+    Impact.RECOVERING: "info",
+    Impact.UNKNOWN: "info",
+    Impact.DEGRADED: "warn",
+    Impact.SLOWED: "warn",
+    Impact.STALLED: "bad",
+    Impact.VIOLATED: "bad",
 }
 TONE_GLYPHS = {
     "good": ("●", "ok"),

@@ -17,7 +17,7 @@ from .pty_probe import WatchedProgram
 CONSOLE = [sys.executable, "-m", "console"]
 TERMINAL_SIZE = (160, 48)
 MAX_FAULTS = 50
-SETTLING_S, MEASURED_S, PATIENCE_S = 45.0, 30.0, 120.0
+SETTLING_S, MEASURED_S, TIMEOUT_S = 45.0, 30.0, 120.0
 
 
 def main(stores: int) -> None:
@@ -44,7 +44,7 @@ def _measure_console(
     app: WatchedProgram, env: dict[str, str], journal: Path, faults: int
 ) -> Iterator[tuple[str, float]]:
     for name, text in (("first picture", b"Topology"), ("pods shown", b"running"), ("PD's stores shown", b"<10s")):
-        while text not in app.screen_text and time.perf_counter() - app.began < PATIENCE_S:
+        while text not in app.screen_text and time.perf_counter() - app.began < TIMEOUT_S:
             app.read(0.05)
         yield f"{name}, s", time.perf_counter() - app.began
     yield "CPU until then, s", app.read_cpu_ms() / 1000
@@ -65,7 +65,7 @@ def _measure_console(
 def _wait_for_states(app: WatchedProgram, journal: Path, states: list[str]) -> float:
     began = time.perf_counter()
     while (found := list(map_states(journal).values())) != states:
-        if time.perf_counter() - began > PATIENCE_S:
+        if time.perf_counter() - began > TIMEOUT_S:
             raise TimeoutError(f"the injections are {sorted(set(found))}")
         app.read(0.2)
     return time.perf_counter() - began

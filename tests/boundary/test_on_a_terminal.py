@@ -39,7 +39,7 @@ HOSTILE_ANSWERS = {
 TERMINAL_SEQUENCES = (b"\x1b]52", b"\x1b[31mEVIL", b"\x1b[2J\xe2", b"\xe2\x80\xae", b"\xc2\x9b")
 
 
-PATIENCE_S = 90.0  # each bomb takes a busy machine seconds to send and to refuse
+TIMEOUT_S = 90.0  # each bomb takes a busy machine seconds to send and to refuse
 BOMBS_SENT = threading.Semaphore(0)  # released once for every bomb that was sent whole
 
 
@@ -100,10 +100,10 @@ class ConsoleTerminal(Terminal):
 @pytest.mark.thorough
 def test_nothing_from_outside_gives_the_terminal_orders(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
-        terminal.read_until("EVIL", PATIENCE_S)
-        terminal.read_until("is lost", PATIENCE_S)
+        terminal.read_until("EVIL", TIMEOUT_S)
+        terminal.read_until("is lost", TIMEOUT_S)
         for _ in range(3):  # a client that asks again has finished with the last answer
-            assert BOMBS_SENT.acquire(timeout=PATIENCE_S)
+            assert BOMBS_SENT.acquire(timeout=TIMEOUT_S)
         status = Path(f"/proc/{terminal.process.pid}/status")
         peak = int(re.findall(r"VmHWM:\s+(\d+)", status.read_text())[0]) if status.exists() else 0
         terminal.send(b"q")

@@ -16,8 +16,10 @@ def test_a_ticket_is_marked_while_its_fault_lasts_without_naming_it(tmp_path, mo
     async def add_tickets():
         async with open_database(tmp_path) as db:
             for store in ("tikv1", "tikv2"):
-                sighting = tickets.Sighting("lab", "lab", "LIVE", store, "exited", "critical", 101.0, 102.0, [], {})
-                await tickets.record_sighting(db, "ann", sighting)
+                snapshot = tickets.IncidentSnapshot(
+                    "lab", "lab", "LIVE", store, "exited", "critical", 101.0, 102.0, [], {}
+                )
+                await tickets.record_incident(db, "ann", snapshot)
 
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     monkeypatch.setattr(fault_times, "list_fault_times", list_faults)

@@ -20,7 +20,7 @@ from console.session.options import Options
 from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
 from tests.cli.test_command_line import ROOT, run_console
-from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
+from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.test_pod_tunnel import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
@@ -49,7 +49,7 @@ async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
         try:
             check = session.consistency
             assert await check.start(CheckRequest()) == ""
-            assert await session.wait_until(lambda: bool(check.state and check.state.analysis.checked > 50), PATIENCE_S)
+            assert await session.wait_until(lambda: bool(check.state and check.state.analysis.checked > 50), TIMEOUT_S)
             assert count_keys(server) > 0
             state = await check.stop()
         finally:
@@ -68,7 +68,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
         words = ("history", "record", "--docker-host", server.addresses.docker_host)
         with subprocess.Popen([sys.executable, "-m", "console", *words], cwd=ROOT) as console:
             try:
-                wait_until(lambda: count_keys(server) > 10, "the first keys", PATIENCE_S)
+                wait_until(lambda: count_keys(server) > 10, "the first keys", TIMEOUT_S)
                 recorder = ProcessIdentity(*list_journal(tmp_path)[0])
                 if is_recorder_killed:
                     os.kill(recorder.pid, signal.SIGSTOP)
@@ -76,7 +76,7 @@ def test_no_key_is_left_after_a_sigkill(tmp_path: Path, is_recorder_killed: bool
                 console.kill()
         if is_recorder_killed:
             os.kill(recorder.pid, signal.SIGKILL)
-        wait_until(lambda: not recorder.alive, "the end of the recorder", PATIENCE_S)
+        wait_until(lambda: not recorder.alive, "the end of the recorder", TIMEOUT_S)
         if is_recorder_killed:
             assert count_keys(server) > 10
             reverted = run_console("revert")

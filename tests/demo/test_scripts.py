@@ -57,7 +57,7 @@ def test_the_demo_shows_the_race_with_pd_and_ends_on_the_card() -> None:
     assert any("noticed it after" in c for c in captions)
     assert all(c.endswith((".", "?")) and ". " not in c for c in captions), "one sentence each"
     assert all(view.cluster.consistency.is_running for view in frames if view.active)
-    assert frames[-1].sight == "card"
+    assert frames[-1].focus == "card"
     assert frames[-1].chapter.caption.endswith("the check found no lost or wrong data.")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.diagnose.llm.bundle import CalmHistory, build_bundle
+from console.diagnose.llm.bundle import BaselineHistory, build_bundle
 from console.diagnose.llm.prompt import build_answer_schema, build_system_prompt
 from console.faults.fault_catalogue import FAULTS
 from console.model.cluster import Cluster, Instance, InstanceStats, Probe, SourceHealth, Store
@@ -19,7 +19,7 @@ def build_cluster(t: float, probe: Probe) -> Cluster:
 
 
 def test_the_baseline_time_is_from_before_the_incident() -> None:
-    calm = CalmHistory()
+    calm = BaselineHistory()
     for t in range(90, 130):
         calm.add_sample(build_cluster(t, Probe(Reach.OK, rtt_ms=4.0 if t < INCIDENT.began else 90.0)))
     now = build_cluster(130, Probe(Reach.OK, rtt_ms=90.0, baseline_rtt_ms=88.7))

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from console.diagnose.llm.message import Chunk, DiagnosisAnswer, ModelLook, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisAnswer, TokenUsage, ToolCall
 from console.diagnose.llm.prompt import PD_PATHS
 from console.faults.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
@@ -66,10 +66,10 @@ async def test_without_leave_it_gets_no_tool(endpoint: ScriptedEndpoint) -> None
 
 
 def test_what_it_looked_at_is_kept(tmp_path: Path) -> None:
-    path = save_looks(tmp_path, "inc-1", [ModelLook("pd_query", {"path": "stores"}, "3 stores")])
+    path = save_looks(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
     assert json.loads(path.read_text()) == [{"tool": "pd_query", "asked": {"path": "stores"}, "said": "3 stores"}]
     assert path.stat().st_mode & 0o077 == 0
-    assert ModelLook("pd_query", {"path": "stores"}, "").line == "[looks: pd_query stores]"
+    assert ToolCall("pd_query", {"path": "stores"}, "").line == "[looks: pd_query stores]"
 
 
 async def _inspect_component(component: str) -> ComponentDetails:

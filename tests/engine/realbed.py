@@ -25,7 +25,7 @@ from . import images
 TEST_LABEL = "chaos-console.test"  # label of everything that a test session creates; its value names the session
 SHARED_VALUE = "shared"  # the label's value for what several sessions use
 MEMORY_LIMIT = "64m"
-PATIENCE_S = 120.0  # seven interpreters start beside all other tests, on a machine that may be slow
+TIMEOUT_S = 120.0  # seven interpreters start beside all other tests, on a machine that may be slow
 PD_ENDPOINTS = ",".join(f"{m}:2379" for m in MEMBERS)
 NETEM_WORDS = ("qdisc", "add", "dev", "lo", "root", "netem", "delay", "1ms")
 _NETWORK_KINDS = [n for n, k in KINDS.items() if k.spec.family == "network" and n != "partition"]
@@ -212,7 +212,7 @@ class RealBed(Bed):
         elif not raw["State"]["Running"]:
             await self.run_docker("start", self.name(service))
 
-    async def wait_until_well(self, seconds: float = PATIENCE_S) -> None:
+    async def wait_until_well(self, seconds: float = TIMEOUT_S) -> None:
         """Wait until the cluster is healthy; on a timeout, report the state of its containers."""
         try:
             await self.wait_until(self.is_well, "a cluster that is well", seconds)

@@ -29,7 +29,7 @@ pytestmark = [
     pytest.mark.xdist_group("two engines"),
     pytest.mark.thorough,
 ]
-PATIENCE_S = 120
+TIMEOUT_S = 120
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +51,7 @@ async def session(two: TwoEngineBed, tmp_path: Path, monkeypatch: pytest.MonkeyP
     opened = await open_session(Options(address=two.address, project=two.project, home=tmp_path))
     await opened.start()
     opened.operations.actor.policy.limit = 2  # type: ignore[union-attr]
-    assert await opened.wait_until(lambda: is_well(opened), PATIENCE_S), opened.view().cluster
+    assert await opened.wait_until(lambda: is_well(opened), TIMEOUT_S), opened.view().cluster
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "console.db")
@@ -91,7 +91,7 @@ async def test_an_engine_that_is_killed_during_a_fault(two: TwoEngineBed, sessio
     assert "b: " in results["tikv1"].detail
     assert two.read_status("tikv0") == "running"
     await asyncio.to_thread(two.second.start)
-    assert await session.wait_until(lambda: not session.view().active, PATIENCE_S), session.view().active
+    assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S), session.view().active
     assert two.read_status("tikv1") == "running"
 
 
@@ -103,12 +103,12 @@ async def test_an_engine_that_is_frozen(session: Session, two: TwoEngineBed) -> 
         containers = session.view().cluster.instances
         return {containers[name].state if name in containers else "unknown" for name in SECOND_HOST}
 
-    assert await session.wait_until(lambda: read_states() == {"running"}, PATIENCE_S), "the engine lists nothing"
+    assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S), "the engine lists nothing"
     two.second.signal(signal.SIGSTOP)
     try:
-        assert await session.wait_until(lambda: read_states() == {"unobservable"}, PATIENCE_S)
+        assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
         await asyncio.sleep(10)
         assert not [i for i in session.view().incidents if i.id not in before]
     finally:
         two.second.signal(signal.SIGCONT)
-    assert await session.wait_until(lambda: read_states() == {"running"}, PATIENCE_S)
+    assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S)

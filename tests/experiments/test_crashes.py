@@ -27,7 +27,7 @@ from .served import ConsoleRunner, build_short_experiment, open_runner, wait_unt
 
 pytestmark = pytest.mark.thorough
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 PLATFORMS = ["docker", "kubernetes"]
 
 
@@ -46,8 +46,8 @@ async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     listeners = server.call(lambda world: world.engine.bus.listeners)
     count = len(listeners)
     await opened.start()
-    assert await opened.wait_until(lambda: server.kube or len(listeners) > count, PATIENCE_S)  # it hears the events
-    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: server.kube or len(listeners) > count, TIMEOUT_S)  # it hears the events
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")
@@ -66,15 +66,15 @@ def list_named(diagnosed: object, component: str) -> list[str]:
 @pytest.mark.parametrize("server", PLATFORMS, indirect=True)
 async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic_under_supervisor(world, "tikv1"))
-    assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
-    assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), PATIENCE_S)
-    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
+    assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), TIMEOUT_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
     diagnosis = next(j.diagnosis for j in session.diagnosed if j.diagnosis.fault == "crash")
     assert diagnosis.narrative.startswith(f"tikv1 crashed: {SNAPSHOT_WORDS}.")
     assert diagnosis.action.startswith("Keep the log and a copy of the data of tikv1")
 
     server.call(lambda world: world.crash(world.find_container("tikv1")))
-    assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], PATIENCE_S)
+    assert await session.wait_until(lambda: list_named(session.diagnosed, "tikv1") == ["crash", "kill"], TIMEOUT_S)
     assert len(await session.list_crashes(0.0, allows_kills=True)) == 1
     unordered = await session.list_crashes(0.0, allows_kills=False)
     assert unordered[1].summary == "tikv1 crashed: it exited with code 137, and no fault ordered that"
@@ -100,7 +100,7 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
 
 async def test_a_panic_of_pd_is_told(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic(world.engine, world.find_container("pd2")))
-    assert await session.wait_until(lambda: session.view().cluster.crashes, PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
     (crash,) = await session.list_crashes(0.0, allows_kills=False)
     assert (
         crash.summary
@@ -142,8 +142,8 @@ def test_a_crash_ends_an_exploration(buggy: tuple[SimServer, ConsoleRunner]) -> 
 def test_a_crash_rejects_a_recorded_history(buggy: tuple[SimServer, ConsoleRunner], tmp_path: Path) -> None:
     server, runner = buggy
     recording = runner.start("history", "record", "--raw", "--for", "4s", "--json")
-    wait_until(lambda: any((tmp_path / "state").glob("histories/*/*.jsonl")), "history", PATIENCE_S)
+    wait_until(lambda: any((tmp_path / "state").glob("histories/*/*.jsonl")), "history", TIMEOUT_S)
     server.call(lambda world: panic(world.engine, world.find_container("tikv0")))
-    output = recording.communicate(timeout=PATIENCE_S)[0]
+    output = recording.communicate(timeout=TIMEOUT_S)[0]
     assert recording.returncode == 1, output
     assert json.loads(output)["crashes"][0]["component"] == "tikv0"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from console.faults.guard import REFUSAL_CODES, Situation, describe_quorum_effect, find_refusal
+from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
 from console.faults.replica_shortage import ReplicaShortage
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, SourceHealth, Store
@@ -44,9 +44,9 @@ def build_container(service: str, **more: object) -> InstanceFacts:
     return replace(facts, **more)
 
 
-def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), **more: object) -> Situation:
+def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), **more: object) -> GuardInput:
     boxes = tuple(build_container(n) for n in SERVICE_NAMES)
-    base = Situation(
+    base = GuardInput(
         fault=KINDS[kind].spec,
         params={p.name: p.default for p in KINDS[kind].spec.params},
         duration_s=60,
@@ -61,7 +61,7 @@ def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), *
     return replace(base, **more)
 
 
-def find_refusal_code(s: Situation) -> str | None:
+def find_refusal_code(s: GuardInput) -> str | None:
     refusal = find_refusal(s)
     return refusal.code if refusal else None
 
@@ -70,7 +70,7 @@ def build_live_injection(service: str, state: InjectionState = InjectionState.VE
     return Injection("x1", "lab", "pause", (Target(service, service * 8, service, ""),), state=state)
 
 
-def change_container(s: Situation, service: str, **more: object) -> Situation:
+def change_container(s: GuardInput, service: str, **more: object) -> GuardInput:
     boxes = tuple(replace(b, **more) if b.service == service else b for b in s.instances)
     wanted = {t.service for t in s.targets}
     return replace(s, instances=boxes, targets=tuple(b for b in boxes if b.service in wanted))

@@ -26,7 +26,7 @@ from .doorway import Doorway
 from .journal_file import kill_watchdog, map_states
 from .shell import ROOT
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 ON_FIRST, ON_SECOND = {"pd0", "pd2", "tikv0", "tikv2", "ycsb"}, {"pd1", "tikv1"}
 
 
@@ -61,7 +61,7 @@ async def hosts(tmp_path: Path) -> AsyncIterator[TwoHosts]:
 async def session(hosts: TwoHosts) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=hosts.address, home=hosts.home))
     await opened.start()
-    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(hosts.home / "console.db")
@@ -81,7 +81,7 @@ async def inject(session: Session, kind: str, target: str) -> str:
 async def test_it_is_one_cluster(session: Session) -> None:
     cluster = session.view().cluster
     assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_FIRST, ON_SECOND)
-    assert await session.wait_until(lambda: session.view().level.value == "GREEN", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().level.value == "GREEN", TIMEOUT_S)
 
 
 @pytest.mark.thorough
@@ -105,13 +105,13 @@ async def test_an_engine_that_is_gone_makes_its_containers_unobservable(hosts: T
         containers = session.view().cluster.instances
         return {containers[name].state for name in ON_SECOND}
 
-    assert await session.wait_until(lambda: read_states() == {"unobservable"}, PATIENCE_S)
+    assert await session.wait_until(lambda: read_states() == {"unobservable"}, TIMEOUT_S)
     await asyncio.sleep(1)  # ten seconds there: long enough for an incident
     assert session.view().incidents == ()
     refused = await session.operations.inject(InjectionRequest("pause", "tikv0"))
     assert isinstance(refused, Refusal)
     await hosts.door.open()
-    assert await session.wait_until(lambda: read_states() == {"running"}, PATIENCE_S)
+    assert await session.wait_until(lambda: read_states() == {"running"}, TIMEOUT_S)
 
 
 @pytest.mark.thorough
@@ -130,7 +130,7 @@ async def test_the_kill_switch_names_the_engine_that_does_not_answer(hosts: TwoH
     assert (hosts.read_status("tikv0"), hosts.read_status("tikv1")) == ("running", "paused")
     await hosts.door.open()
 
-    assert await session.wait_until(lambda: not session.view().active, PATIENCE_S)
+    assert await session.wait_until(lambda: not session.view().active, TIMEOUT_S)
     assert set(map_states(hosts.home / "console.db").values()) == {"reverted"}
     assert hosts.read_status("tikv1") == "running"
 

@@ -18,7 +18,7 @@ from ..faults.journal_file import kill_watchdog
 from ..observe.conftest import pki  # noqa: F401  (a fixture)
 from .login_server import LoginServer
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 ADDRESS = "kube:///tidb/"
 
 
@@ -40,7 +40,7 @@ def kube(server: SimServer) -> KubeServer:
 async def session(server: SimServer, tmp_path: Path) -> AsyncIterator[Session]:
     opened = await open_session(Options(address=ADDRESS, home=tmp_path / "state"))
     await opened.start()
-    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, PATIENCE_S)
+    assert await opened.wait_until(lambda: len(opened.view().cluster.instances) == 7, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "state" / "console.db")

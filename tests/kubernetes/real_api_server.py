@@ -23,7 +23,7 @@ from console.platforms.kubernetes.faults.chaos_objects import GROUP_PATH, RESOUR
 from tests.pki import create_certificates
 from tests.ports import reserve_port
 
-PATIENCE_S, POLL_S = 180, 0.2
+TIMEOUT_S, POLL_S = 180, 0.2
 PODS, CUTS = "/api/v1/namespaces/tidb/pods", f"{GROUP_PATH}/namespaces/tidb/networkchaos"
 POD_ADDRESS = "198.18.0.1"  # the API server refuses addresses of the loopback
 USER = "YOUR-USER"  # as the shipped role names it
@@ -31,7 +31,7 @@ USER = "YOUR-USER"  # as the shipped role names it
 
 async def wait_until(look: Callable[[], Awaitable[Any]]) -> None:
     """Wait until `look` returns a true value, and no error of the API server."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while True:
             with contextlib.suppress(PlatformError):
                 if await look():

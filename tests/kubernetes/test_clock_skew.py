@@ -9,7 +9,7 @@ from console.model.vocabulary import Symptom
 from console.session.live import Session
 from console.sim.server import SimServer
 
-from .conftest import PATIENCE_S
+from .conftest import TIMEOUT_S
 
 pytestmark = pytest.mark.thorough
 
@@ -56,11 +56,11 @@ async def test_a_clock_that_stays_wrong_is_said_with_its_remedy(session: Session
 
 async def test_the_wrong_clock_of_the_pd_leader_is_no_incident(session: Session) -> None:
     """PD misses every store until the next heartbeats, which come within ten seconds."""
-    assert await session.wait_until(lambda: session.view().cluster.leader is not None, PATIENCE_S)
-    assert await session.wait_until(lambda: session.now() > 25, PATIENCE_S)  # heartbeats of all stores are known
+    assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
+    assert await session.wait_until(lambda: session.now() > 25, TIMEOUT_S)  # heartbeats of all stores are known
     await skew(session, "pd-leader", 600)
     began = session.now()
-    assert await session.wait_until(lambda: session.now() > began + 5, PATIENCE_S)
+    assert await session.wait_until(lambda: session.now() > began + 5, TIMEOUT_S)
     found = {f.symptom for i in session.view().incidents for f in i.findings}
     assert found <= {Symptom.SLOW}  # on a busy machine every process may answer late
 

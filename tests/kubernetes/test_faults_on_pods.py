@@ -17,7 +17,7 @@ from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 
-from .conftest import PATIENCE_S
+from .conftest import TIMEOUT_S
 
 pytestmark = pytest.mark.thorough
 
@@ -55,8 +55,8 @@ async def test_a_process_that_ends_comes_back_by_itself(
 ) -> None:
     await inject(session, kind)
     assert count_objects(server, kube) == 0
-    assert await session.wait_until(lambda: any("tikv1 exited" in e.text for e in session.timeline.events), PATIENCE_S)
-    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", PATIENCE_S)
+    assert await session.wait_until(lambda: any("tikv1 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
 
 
 async def test_what_does_not_recover_is_said_with_the_reason(
@@ -119,7 +119,7 @@ async def test_a_pod_that_is_cut_off_is_unreachable(session: Session) -> None:
     def is_found() -> bool:
         return any(f.text == "tikv1 cannot be reached" for i in session.view().incidents for f in i.findings)
 
-    assert await session.wait_until(is_found, PATIENCE_S)
+    assert await session.wait_until(is_found, TIMEOUT_S)
     view = session.view()
     evidence = gather_evidence(view.incidents[-1], view.cluster, "tikv1", blind=False)
     assert Symptom.SILENT not in evidence.clues
@@ -130,21 +130,21 @@ async def test_a_pod_that_is_replaced_ends_its_fault(session: Session, server: S
     before = session.view().cluster.instances["tikv1"].id
     injection = await inject(session, "latency")
     server.call(lambda world: kube.state.replace_pod(world.find_container("tikv1"), 0))
-    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].id != before, PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].id != before, TIMEOUT_S)
     assert "it ended early: the pod tikv1 was replaced" in await wait_until_ended(session, injection)
     assert count_objects(server, kube) == 0
 
 
 async def wait_until_ended(session: Session, injection: str) -> str:
     """Return the journal's note of a fault that nobody reverts."""
-    assert await session.wait_until(lambda: not session.operations.actor.live, PATIENCE_S)
+    assert await session.wait_until(lambda: not session.operations.actor.live, TIMEOUT_S)
     return session.operations.actor.registry[injection].note
 
 
 async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> None:
     """Its exit code, 128, is the kubelet's failure to start the command in the other image."""
     injection = await inject(session, "kill")
-    assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), PATIENCE_S)
+    assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), TIMEOUT_S)
     diagnosis = session.diagnosed[-1].diagnosis
     assert "Its container was given an image that does nothing." in diagnosis.narrative
     assert diagnosis.commands == ("kubectl describe pod tikv1 -n tidb",)
@@ -164,7 +164,7 @@ async def test_a_full_disk_is_a_crash_that_ends_the_fault(
 
 async def test_a_full_disk_does_not_take_the_majority(session: Session, server: SimServer, kube: KubeServer) -> None:
     server.call(lambda world: kube.chaos._apply_pod_action({"action": "pod-failure"}, world.find_container("tikv0")))
-    assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].state != "running", PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.instances["tikv0"].state != "running", TIMEOUT_S)
     preview = await session.operations.preview(InjectionRequest("disk-full", "tikv1"))
     assert preview.refusal.code == "QUORUM"
 

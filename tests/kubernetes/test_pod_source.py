@@ -15,12 +15,12 @@ from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 
-from .conftest import ADDRESS, PATIENCE_S
+from .conftest import ADDRESS, TIMEOUT_S
 
 
 @pytest.mark.thorough
 async def test_pods_have_the_names_and_nodes_that_pd_and_kubernetes_use(session: Session) -> None:
-    assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, PATIENCE_S)
+    assert await session.wait_until(lambda: len(session.view().cluster.stores) == 3, TIMEOUT_S)
     cluster = session.view().cluster
     assert sorted(cluster.stores) == ["tikv0", "tikv1", "tikv2"]
     assert {c.host for c in cluster.instances.values()} == {"node1", "node2", "node3"}
@@ -36,7 +36,7 @@ async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: Sim
 
     server.call(lambda _: forget())
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
-    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
+    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
 
 
 @pytest.mark.thorough
@@ -45,7 +45,7 @@ async def test_a_pod_made_anew_is_another_container(session: Session) -> None:
     done = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
     assert not isinstance(done, Refusal), done
     assert await session.wait_until(
-        lambda: (c := session.view().cluster.instances["tikv0"]).id != before and c.state == "running", PATIENCE_S
+        lambda: (c := session.view().cluster.instances["tikv0"]).id != before and c.state == "running", TIMEOUT_S
     )
 
 
@@ -98,5 +98,5 @@ async def test_a_watch_that_falls_silent_is_given_up(session: Session, server: S
             await asyncio.sleep(0.05)
         server.call(lambda _: kube.state.drop("pods", "tikv2"))
         assert await session.wait_until(
-            lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S
+            lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S
         )

@@ -34,7 +34,7 @@ from console.tikv.tls import SPEAKS_TLS
 from tests.pki import build_server_context
 
 from ..faults.journal_file import kill_watchdog
-from .conftest import ADDRESS, PATIENCE_S
+from .conftest import ADDRESS, TIMEOUT_S
 
 
 def build_settings(pki: Path) -> Settings:
@@ -78,20 +78,20 @@ async def find_store(lab: KubeLab) -> str:
     return str(store.build_url("20180/tcp"))
 
 
-async def read_reach(url: str, deadline_s: float = PATIENCE_S) -> Reach:
+async def read_reach(url: str, deadline_s: float = TIMEOUT_S) -> Reach:
     return HttpAnswer.parse(await probe.get(url, "/status", deadline_s)).reach
 
 
 async def wait_for_verdict(url: str) -> Reach:
     """Return the first answer that says something about the store."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while (reach := await read_reach(url)) is Reach.UNKNOWN:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
     return reach
 
 
 async def wait_for_count(forwards: Counter[str], name: str, number: int) -> None:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while forwards[name] < number:  # noqa: ASYNC110  (another thread counts)
             await asyncio.sleep(0.02)
 
@@ -120,7 +120,7 @@ async def test_one_tunnel_serves_all_probes_and_ends_with_the_console(lab: KubeL
 async def test_a_slow_handshake_is_not_evaluated(
     lab: KubeLab, server: SimServer, forwards: Counter[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", PATIENCE_S)
+    monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", TIMEOUT_S)
     url = await find_store(lab)
     async with hold_handshake(server):
         await read_reach(url)
@@ -135,7 +135,7 @@ async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
 ) -> None:
     monkeypatch.setattr(tunnel_pool, "HANDSHAKE_DEADLINE_S", 1.0)
     url = await find_store(lab)
-    async with hold_handshake(server), asyncio.timeout(PATIENCE_S):
+    async with hold_handshake(server), asyncio.timeout(TIMEOUT_S):
         while await read_reach(url, 0.3) is Reach.UNKNOWN or not forwards["ended"]:
             continue
         assert await read_reach(url, 0.3) is not Reach.OK
@@ -148,7 +148,7 @@ async def test_a_dead_store_hangs_up_and_a_dead_server_tells_nothing(lab: KubeLa
     assert await wait_for_verdict(url) is Reach.OK
     server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
     for expected in (Reach.RESET, Reach.OK):  # the kubelet starts it again
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while await wait_for_verdict(url) is not expected:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
     server.close()
@@ -162,7 +162,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
     )
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings(tls=TlsSettings(ca=str(pki / "cert.pem"))))
     try:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while "being opened" in (answer := await lab.pd.request_any("GET", "/stores")).text:
                 continue
         assert said in answer.text
@@ -180,7 +180,7 @@ async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServe
         def count_well() -> list[int]:
             return [sum(h.well for h in evaluate_components(session.view().cluster, r)) for r in (Role.PD, Role.STORE)]
 
-        assert await session.wait_until(lambda: count_well() == [3, 3], PATIENCE_S), session.view().cluster
+        assert await session.wait_until(lambda: count_well() == [3, 3], TIMEOUT_S), session.view().cluster
         done = await session.operations.inject(InjectionRequest("eviction", "tikv1"))
         assert not isinstance(done, Refusal), done
         (result,) = await session.operations.revert_all("enough", disarm=False)
@@ -205,8 +205,8 @@ async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
     try:
         url = await find_store(lab)
-        async with asyncio.timeout(PATIENCE_S):
-            while (await probe.get(url, "/status", PATIENCE_S))["error"] != SPEAKS_TLS:
+        async with asyncio.timeout(TIMEOUT_S):
+            while (await probe.get(url, "/status", TIMEOUT_S))["error"] != SPEAKS_TLS:
                 continue
     finally:
         await lab.disconnect()

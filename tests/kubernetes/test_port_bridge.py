@@ -22,7 +22,7 @@ from console.session.live import Session
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 
-from .conftest import ADDRESS, PATIENCE_S
+from .conftest import ADDRESS, TIMEOUT_S
 from .login_server import LoginServer
 
 
@@ -37,7 +37,7 @@ async def url(server: SimServer) -> AsyncIterator[str]:
 
 
 async def read_reach(url: str) -> Reach:
-    return HttpAnswer.parse(await probe.get(url, "/status", PATIENCE_S)).reach
+    return HttpAnswer.parse(await probe.get(url, "/status", TIMEOUT_S)).reach
 
 
 async def test_a_request_that_is_not_passed_on_tells_nothing(url: str, server: SimServer, kube: KubeServer) -> None:
@@ -57,7 +57,7 @@ async def test_a_removed_pod_does_not_answer(url: str, server: SimServer, kube: 
 
 async def test_a_path_stays_at_its_pod(url: str) -> None:
     for path in ("/../../tikv0", "/%2e%2e/%2e%2e/tikv0"):
-        assert (await probe.get(url, path, PATIENCE_S))["status"] == 400
+        assert (await probe.get(url, path, TIMEOUT_S))["status"] == 400
 
 
 @pytest.mark.thorough
@@ -65,12 +65,12 @@ async def test_a_busy_server_makes_the_console_blind(session: Session, server: S
     """The watch is refused too, and goes on where it ended."""
     kube.is_busy = True
     server.call(lambda _: kube.lists.end_watches())
-    assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, PATIENCE_S)
-    assert await session.wait_until(lambda: session.view().level is Level.BLIND, PATIENCE_S)
+    assert await session.wait_until(lambda: "429" in session.view().cluster.sources[KUBE].error, TIMEOUT_S)
+    assert await session.wait_until(lambda: session.view().level is Level.BLIND, TIMEOUT_S)
     kube.denied.add("list pods")
     server.call(lambda world: world.calls.kill(world.find_container("tikv2")))
     kube.is_busy = False
-    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
+    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)
 
 
 async def test_the_bridge_serves_no_other_user_and_no_web_page(url: str, monkeypatch: pytest.MonkeyPatch) -> None:

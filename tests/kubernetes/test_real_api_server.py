@@ -13,7 +13,7 @@ import yaml
 
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.observation import KUBE
-from console.observe.instance_source import SourceOutlet
+from console.observe.instance_source import SourceSink
 from console.observe.pace import FIXED_PACE
 from console.platforms.kubernetes.checks import NEEDED_PERMISSIONS, PROXY_PERMISSIONS, ROLE_FILE, check_all
 from console.platforms.kubernetes.lab import KubeLab
@@ -28,7 +28,7 @@ from tests.faults.journal_file import kill_watchdog
 from tests.unhurried import relax_deadlines
 
 from .conftest import ADDRESS
-from .real_api_server import CUTS, PATIENCE_S, PODS, RealApiServer, wait_until
+from .real_api_server import CUTS, PODS, TIMEOUT_S, RealApiServer, wait_until
 
 PROGRAMS = os.environ.get("CHAOS_KUBE_PROGRAMS", "")
 PERMISSIONS_PATH = "/apis/rbac.authorization.k8s.io/v1/namespaces/tidb"
@@ -65,7 +65,7 @@ async def session(real: RealApiServer, tmp_path: Path, monkeypatch: pytest.Monke
         cluster = opened.view().cluster
         return sum(bool(s.pd and cluster.get_port_probe(n).last_ok) for n, s in cluster.stores.items()) == 3
 
-    assert await opened.wait_until(has_answers, PATIENCE_S)
+    assert await opened.wait_until(has_answers, TIMEOUT_S)
     yield opened
     await opened.close("the test is over")
     kill_watchdog(tmp_path / "console.db")
@@ -112,10 +112,10 @@ async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, s
     await real.admin.ask("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")
     await real.start_server()
-    source = PodSource(pods, SourceOutlet(session.sources.directory, session.resources.clock, print, FIXED_PACE))
+    source = PodSource(pods, SourceSink(session.sources.directory, session.resources.clock, print, FIXED_PACE))
 
     async def watch_on() -> None:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while await source._watch(version) == version:  # 429, until the server has filled its cache
                 continue
 
@@ -125,9 +125,9 @@ async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, s
 
 async def test_the_watch_outlives_the_server(real: RealApiServer, session: Session) -> None:
     real.kill_program("kube-apiserver")
-    assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, PATIENCE_S)
+    assert await session.wait_until(lambda: not session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
     await real.start_server()
-    assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, PATIENCE_S)
+    assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
     assert not [e.text for e in session.timeline.events if "closed the connection" in e.text]
     await real.admin.ask("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
-    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), PATIENCE_S)
+    assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)

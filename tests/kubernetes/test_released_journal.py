@@ -9,7 +9,7 @@ import pytest
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
-from console.faults.platform import WantedLab, find_platform
+from console.faults.platform import LabSelector, find_platform
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage.database import open_database
@@ -32,7 +32,7 @@ ROWS_BY_KIND = map_rows_by_kind(on_pods=True)
 @pytest.mark.parametrize("kind", ROWS_BY_KIND)
 async def test_a_released_row_reverts_its_fault(server: SimServer, kube: KubeServer, tmp_path: Path, kind: str) -> None:
     rows = ROWS_BY_KIND[kind]
-    lab = await find_platform(ADDRESS).find_lab(WantedLab(ADDRESS))
+    lab = await find_platform(ADDRESS).find_lab(LabSelector(ADDRESS))
     try:
         async with open_database(tmp_path / "state") as db:
             actor = Actor(lab, db, Policy("tester", "a console that has died"), clock=time.monotonic)

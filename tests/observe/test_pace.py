@@ -16,7 +16,7 @@ from console.observe.pace import (
     SLOW_ANSWER_MS,
     Pace,
     Poll,
-    Tempo,
+    PollRate,
 )
 
 PORT = Poll.PUBLISHED_PORT
@@ -52,7 +52,7 @@ def test_who_does_not_answer_is_asked_at_the_full_pace_unless_many_do_not() -> N
 )
 def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str, object]) -> None:
     pace = Pace(lambda: 3)
-    assert pace.tempo is Tempo.FULL  # nothing is known yet
+    assert pace.poll_rate is PollRate.FULL  # nothing is known yet
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
@@ -62,41 +62,41 @@ def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str,
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
     for n in range(CALM_AFTER_ANSWERS + 2):  # the return of tikv1 is news too
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
-    assert pace.tempo is Tempo.CALM
+    assert pace.poll_rate is PollRate.CALM
 
 
 def test_a_failure_that_is_no_news_any_more_costs_half_the_polls() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
-    assert pace.tempo is Tempo.STEADY
+    assert pace.poll_rate is PollRate.STEADY
     assert pace.get_period(PORT) == PERIODS[PORT].steady == 0.5
     pace.note_answer("tikv2", SILENT_ANSWER)
-    assert pace.tempo is Tempo.FULL
+    assert pace.poll_rate is PollRate.FULL
 
 
 def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
-    assert pace.tempo is Tempo.CALM
+    assert pace.poll_rate is PollRate.CALM
     pace.note_answer("tikv1", {"status": 200, "rtt_ms": 300.0})
-    assert pace.tempo is Tempo.FULL
+    assert pace.poll_rate is PollRate.FULL
 
 
 def test_a_calm_cluster_at_which_nobody_does_anything_is_asked_half_as_often() -> None:
     pace = Pace(lambda: 3)
     pace.set_operator_idle(True)
-    assert pace.tempo is Tempo.FULL, "it is not calm yet"
+    assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
-    assert pace.tempo is Tempo.IDLE
+    assert pace.poll_rate is PollRate.IDLE
     assert pace.get_period(PORT) == PERIODS[PORT].idle == 2.0
     pace.set_operator_idle(False)
-    assert pace.tempo is Tempo.CALM
+    assert pace.poll_rate is PollRate.CALM
     pace.set_operator_idle(True)
     pace.note_answer("tikv1", SILENT_ANSWER)
-    assert pace.tempo is Tempo.FULL
+    assert pace.poll_rate is PollRate.FULL
 
 
 def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
@@ -104,9 +104,9 @@ def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
-    assert pace.tempo is Tempo.CALM
+    assert pace.poll_rate is PollRate.CALM
     pace.note_answer("tikv1", {"status": 200, "rtt_ms": SLOW_ANSWER_MS})
-    assert pace.tempo is Tempo.FULL
+    assert pace.poll_rate is PollRate.FULL
 
 
 async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> None:
@@ -118,7 +118,9 @@ async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> No
     async def note_poll() -> None:
         requested.set()
 
-    beat = asyncio.create_task(pace.repeat(clock, lambda: 3600.0 if pace.tempo is Tempo.IDLE else 0.25, note_poll))
+    beat = asyncio.create_task(
+        pace.repeat(clock, lambda: 3600.0 if pace.poll_rate is PollRate.IDLE else 0.25, note_poll)
+    )
     await requested.wait()
     requested.clear()
     await asyncio.sleep(0)
@@ -133,26 +135,28 @@ def test_alone() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "answer", "tempo"),
+    ("name", "answer", "poll_rate"),
     [
-        ("tikv1", {"status": 200, "rtt_ms": 300.0}, Tempo.CALM),
-        ("tikv2", {"status": 200, "rtt_ms": 300.0}, Tempo.FULL),
-        ("tikv1", SILENT_ANSWER, Tempo.FULL),
+        ("tikv1", {"status": 200, "rtt_ms": 300.0}, PollRate.CALM),
+        ("tikv2", {"status": 200, "rtt_ms": 300.0}, PollRate.FULL),
+        ("tikv1", SILENT_ANSWER, PollRate.FULL),
     ],
 )
-def test_an_answer_that_waits_for_the_metrics_is_no_news(name: str, answer: dict[str, object], tempo: Tempo) -> None:
+def test_an_answer_that_waits_for_the_metrics_is_no_news(
+    name: str, answer: dict[str, object], poll_rate: PollRate
+) -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
     with pace.expect_delay("tikv1"):
         pace.note_answer(name, answer)
-    assert pace.tempo is tempo
+    assert pace.poll_rate is poll_rate
 
 
 def test_in_a_crowd_only_a_missing_answer_is_news() -> None:
     pace = Pace(lambda: 3, lambda: True)
     for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
         pace.note_answer("pd0", answer)
-    assert pace.tempo is Tempo.CALM
+    assert pace.poll_rate is PollRate.CALM
     pace.note_answer("pd0", SILENT_ANSWER)
-    assert pace.tempo is Tempo.FULL
+    assert pace.poll_rate is PollRate.FULL

@@ -9,7 +9,7 @@ import pytest
 
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.observe.clock import Clock
-from console.observe.pace import LEARNING_ANSWERS, Pace, RequestQueue, Tempo
+from console.observe.pace import LEARNING_ANSWERS, Pace, PollRate, RequestQueue
 
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 
@@ -93,7 +93,7 @@ async def test_the_first_bad_answer_and_news_rouse_who_rests(sign: Callable[[Pac
         requested.put_nowait(None)
 
     resting = asyncio.create_task(
-        pace.repeat(Clock(), lambda: 0.25 if pace.tempo is Tempo.FULL else 3600.0, send_request)
+        pace.repeat(Clock(), lambda: 0.25 if pace.poll_rate is PollRate.FULL else 3600.0, send_request)
     )
     async with asyncio.timeout(30):
         await requested.get()  # the next poll would come in an hour

@@ -20,7 +20,7 @@ from console.sim.server import SimServer
 from console.storage.leases import ProcessIdentity
 from tests.cli.test_command_line import ROOT, run_console
 from tests.consistency.test_process import count_keys, list_journal
-from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
+from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.sim.wires import wait_until
 from tests.unhurried import relax_deadlines
 
@@ -44,7 +44,7 @@ def start_command(server: SimServer, *words: str) -> subprocess.Popen[str]:
 
 def test_the_command_prints_its_seconds_and_leaves_no_key(server: SimServer) -> None:
     with start_command(server, "--for", "2", "--json") as command:
-        answer = json.loads(command.communicate(timeout=2 * PATIENCE_S)[0])
+        answer = json.loads(command.communicate(timeout=2 * TIMEOUT_S)[0])
     assert (command.returncode, answer["trouble"], count_keys(server)) == (0, None, 0)
     assert answer["operations"] == sum(each["operations"] for each in answer["intervals"]) > 0
     actions = [row["action"] for row in json.loads(run_console("audit", "show", "--json").stdout)]
@@ -60,9 +60,7 @@ async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
     with start_command(server, "--for", "1h") as command:
         try:
             await session.start()
-            assert await session.wait_until(
-                lambda: session.view().cluster.workload.last_summary is not None, PATIENCE_S
-            )
+            assert await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, TIMEOUT_S)
             assert count_keys(server) == RECORDS
             assert "another console" in await session.operations.set_load(True, LoadRequest())
             done = await session.operations.inject(InjectionRequest("overload", "load", {"threads": 2, "rate": 20}))
@@ -73,12 +71,12 @@ async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
             command.kill()
             if is_load_killed:
                 os.kill(load.pid, signal.SIGKILL)
-            assert await session.wait_until(lambda: session.view().load_on is None, PATIENCE_S)
+            assert await session.wait_until(lambda: session.view().load_on is None, TIMEOUT_S)
         finally:
             command.kill()
             reverts = await session.close("the test is over")
     assert all(each.outcome is Outcome.COMPLETE for each in reverts)
-    wait_until(lambda: not load.alive, "the end of the load", PATIENCE_S)
+    wait_until(lambda: not load.alive, "the end of the load", TIMEOUT_S)
     if is_load_killed:
         reverted = run_console("revert")
         assert "found the keys of the load" in reverted.stdout + reverted.stderr
@@ -99,7 +97,7 @@ async def test_a_platform_without_faults_of_clients_has_them_while_it_runs(monke
             await session.start()
             assert "start that with `y`" in (await session.operations.inject(pause)).reason
             assert "load on" in await session.operations.set_load(True, LoadRequest(rate=10, is_raw=True))
-            assert await session.wait_until(is_offered, PATIENCE_S)
+            assert await session.wait_until(is_offered, TIMEOUT_S)
             done = await session.operations.inject(pause)
             assert not isinstance(done, Refusal), done
             assert (await session.operations.revert(done[0].id)).outcome is Outcome.COMPLETE

@@ -20,7 +20,7 @@ import psutil
 import pytest
 
 from console.faults import revert_procedure
-from console.faults.platform import WantedLab, load_platform
+from console.faults.platform import LabSelector, load_platform
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
 from console.observe.clock import Clock
 from console.session.factory import open_on_lab
@@ -185,7 +185,7 @@ def _quick_verification(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def open_console(address: str, *, is_allowed: bool = True, store_count: int = 3) -> AsyncIterator[Session]:
     """Yield a session without a watchdog, once it has seen every store."""
-    lab = await load_platform("processes").find_lab(WantedLab(address))
+    lab = await load_platform("processes").find_lab(LabSelector(address))
     lab.set_allowed(is_allowed, "a test")
     lab.is_embedded = True
     session = await open_on_lab(Options(record=False), lab, Clock())

@@ -20,7 +20,7 @@ from pathlib import Path
 
 PROGRAM, FOLDER = Path(sys.argv[0]).name, Path(sys.argv[0]).parent
 FLAGS = dict(word.partition("=")[::2] for word in sys.argv[1:])
-PATIENCE_S = 1.0
+TIMEOUT_S = 1.0
 kept = {}
 listeners = []
 silent = set()  # the connections that have sent nothing
@@ -36,8 +36,8 @@ def ask(connection):
 
 
 def probe_link(address):
-    new = http.client.HTTPConnection(address, timeout=PATIENCE_S)
-    old = kept.setdefault(address, http.client.HTTPConnection(address, timeout=PATIENCE_S))
+    new = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
+    old = kept.setdefault(address, http.client.HTTPConnection(address, timeout=TIMEOUT_S))
     answers = [ask(old), ask(new)]
     new.close()
     if not answers[0]:

@@ -180,10 +180,10 @@ async def test_a_pd_that_is_starting_is_waited_for_and_not_blamed_on_tls(
     servers.id = ""
     servers.update_pd()
     servers.start("pd0")
-    monkeypatch.setattr(membership, "ID_PATIENCE_S", 0)
+    monkeypatch.setattr(membership, "ID_TIMEOUT_S", 0)
     with pytest.raises(OpenError, match="answers without a cluster id; it may be starting"):
         await find_local_lab(cluster_id, NO_TLS)
-    monkeypatch.setattr(membership, "ID_PATIENCE_S", DEADLINE_S)
+    monkeypatch.setattr(membership, "ID_TIMEOUT_S", DEADLINE_S)
     servers.id = cluster_id
     asyncio.get_running_loop().call_later(0.3, servers.update_pd)
     assert list(await list_servers(servers)) == ["pd0"]

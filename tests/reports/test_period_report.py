@@ -89,10 +89,10 @@ def test_an_incident_that_ended_on_the_last_day_is_not_open(tmp_path: Path, caps
     async def store_incidents() -> None:
         async with open_database(tmp_path / "state") as db:
             for store in ("tikv1", "tikv2"):
-                sighting = tickets.Sighting(
+                snapshot = tickets.IncidentSnapshot(
                     "lab", "lab", "LIVE", store, "exited", "critical", 90_000, 90_000, [], {}, ""
                 )
-                await tickets.record_sighting(db, "ann", sighting)
+                await tickets.record_incident(db, "ann", snapshot)
             await tickets.record_end(db, "ann", "T1", 90_043, "over")
 
     asyncio.run(store_incidents())

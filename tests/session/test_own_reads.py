@@ -15,7 +15,7 @@ from console.session.options import Options
 from console.session.own_reads import NOT_ALLOWED, TURNED_OFF
 from console.settings import ObserveSettings, Settings
 from console.sim.server import SimServer
-from tests.kubernetes.conftest import ADDRESS, PATIENCE_S
+from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.test_pod_tunnel import build_settings
 from tests.observe.conftest import pki  # noqa: F401  (a fixture)
 from tests.pki import build_server_context
@@ -34,11 +34,11 @@ async def run_session(options: Options) -> AsyncIterator[Session]:
 
 
 async def wait_for_round(session: Session) -> bool:
-    return await session.wait_until(lambda: measure_present_stall(session.view().cluster) == 0, PATIENCE_S)
+    return await session.wait_until(lambda: measure_present_stall(session.view().cluster) == 0, TIMEOUT_S)
 
 
 async def wait_for_pause(session: Session, reason: str) -> bool:
-    return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, PATIENCE_S)
+    return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, TIMEOUT_S)
 
 
 async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_path: Path) -> None:
@@ -47,7 +47,7 @@ async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_pat
             assert await wait_for_round(session)
             assert len({read.store for read in session.view().cluster.reads.rounds[-1].served}) == 3
             await session.operations.actor.lab.find_control("").pause(session.view().cluster.instances["tikv1"].id)
-            assert await session.wait_until(lambda: bool(measure_present_stall(session.view().cluster)), PATIENCE_S)
+            assert await session.wait_until(lambda: bool(measure_present_stall(session.view().cluster)), TIMEOUT_S)
             cluster = session.view().cluster
             assert set(cluster.reads.rounds[-1].stalled) == {cluster.stores["tikv1"].pd.id}
         assert server.call(lambda world: world.raw.committed) == {}

@@ -16,7 +16,7 @@ from tests.storage.test_tickets import EXIT_SIGHTING
 @pytest.fixture
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
     db = await Database.open_in(tmp_path)
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     yield db
     await db.close()
 

@@ -16,7 +16,7 @@ from console.session.flight_recorder import Recording, compress_ended_records, l
 from console.settings import RecordSettings
 from console.storage import Database
 from console.storage.runs import list_needed_records
-from console.storage.tickets import Sighting, record_sighting
+from console.storage.tickets import IncidentSnapshot, record_incident
 
 DAY_S = 86_400
 
@@ -64,10 +64,10 @@ def test_a_record_that_is_open_or_needed_stays(tmp_path: Path) -> None:
 async def test_a_ticket_needs_its_record(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     try:
-        sighting = Sighting(
+        snapshot = IncidentSnapshot(
             "lab", "project", "live", "tikv1", "exited", "critical", 1.0, 2.0, [], {}, "/records/a.jsonl"
         )
-        await record_sighting(db, "somebody", sighting)
+        await record_incident(db, "somebody", snapshot)
         assert await list_needed_records(db) == {"/records/a.jsonl"}
     finally:
         await db.close()

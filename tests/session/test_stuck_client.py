@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.cluster import ClientComplaint, Cluster, Interval, PdStore, Probe, Store, Workload
+from console.model.cluster import ClientErrorBurst, Cluster, Interval, PdStore, Probe, Store, Workload
 from console.model.observation import Reach
-from console.model.vocabulary import Complaint
+from console.model.vocabulary import ClientErrorKind
 from console.session.stuck_client import is_client_stuck, lacks_connection
 
 BEGAN, ENDED = 30.0, 60.0
@@ -45,8 +45,14 @@ def test_a_client_that_has_caught_up_with_its_target_is_not_stuck() -> None:
 
 @pytest.mark.parametrize(
     ("kind", "at", "lacks"),
-    [(Complaint.NO_CONNECTION, 99.0, True), (Complaint.NO_CONNECTION, ENDED, False), (Complaint.DEADLINE, 99.0, False)],
+    [
+        (ClientErrorKind.NO_CONNECTION, 99.0, True),
+        (ClientErrorKind.NO_CONNECTION, ENDED, False),
+        (ClientErrorKind.DEADLINE, 99.0, False),
+    ],
 )
-def test_only_a_fresh_complaint_says_that_a_connection_is_missing(kind: Complaint, at: float, lacks: bool) -> None:
-    load = Workload(complaints={("tikv0", kind): ClientComplaint(at, BEGAN, kind, "tikv0:20160")})
+def test_only_a_fresh_complaint_says_that_a_connection_is_missing(
+    kind: ClientErrorKind, at: float, lacks: bool
+) -> None:
+    load = Workload(complaints={("tikv0", kind): ClientErrorBurst(at, BEGAN, kind, "tikv0:20160")})
     assert lacks_connection(Cluster(t=100.0, workload=load)) is lacks

@@ -10,7 +10,7 @@ import pytest
 from console.session.options import Options
 from console.sim.physics.pd.member import CLIENT_PORT
 from console.sim.server import SimServer
-from tests.session.test_own_reads import PATIENCE_S, run_session
+from tests.session.test_own_reads import TIMEOUT_S, run_session
 from tests.sim.wires import wait_until
 
 GRACE_S = 20
@@ -42,8 +42,8 @@ async def test_pd_ends_with_0_while_a_console_watches(tmp_path: Path) -> None:
         options = Options(address=server.addresses.docker_host, home=tmp_path, read_only=True)
         async with run_session(options) as session:
             assert await session.wait_until(
-                lambda: bool(session.view().cluster.members) and session.now() > 5, PATIENCE_S
+                lambda: bool(session.view().cluster.members) and session.now() > 5, TIMEOUT_S
             )
             stop_member(server)
-            assert await session.wait_until(lambda: session.view().cluster.instances["pd1"].died > 0, PATIENCE_S)
+            assert await session.wait_until(lambda: session.view().cluster.instances["pd1"].died > 0, TIMEOUT_S)
             assert session.view().cluster.instances["pd1"].exit_code == 0

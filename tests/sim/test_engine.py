@@ -29,7 +29,7 @@ def test_stop_waits_for_the_leaders_and_ends_with_zero() -> None:
     assert list_actions(events) == ["container kill 15", "container die 0", "network disconnect", "container stop"]
 
 
-def test_stop_loses_patience() -> None:
+def test_stop_loses_timeout() -> None:
     """A process that ignores SIGTERM is killed after the grace period."""
     world = simulate_world()
     node = world.stores[4]

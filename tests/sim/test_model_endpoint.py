@@ -47,12 +47,12 @@ def model(simulator: Callable[..., SimServer]) -> SimServer:
     return simulator(model=ScriptedEndpoint(ModelBehaviour(pace_s=0.0, stall_s=30.0)))
 
 
-async def _ask_model(server: SimServer, scenario: str, patience: float = 10.0) -> Any:
+async def _ask_model(server: SimServer, scenario: str, wait_s: float = 10.0) -> Any:
     import anthropic
 
     headers = {"x-scenario": scenario}
     asker = anthropic.AsyncAnthropic(
-        api_key="k", base_url=server.addresses.anthropic, max_retries=0, timeout=patience, default_headers=headers
+        api_key="k", base_url=server.addresses.anthropic, max_retries=0, timeout=wait_s, default_headers=headers
     )
     async with asker, asker.messages.stream(**MODEL_REQUEST) as stream:
         texts = [e.text async for e in stream if e.type == "text"]
@@ -108,7 +108,7 @@ async def test_connections_that_break_or_fall_silent(model: SimServer, scenario:
     import anthropic
 
     with pytest.raises((anthropic.APIError, httpx2.HTTPError)):
-        await _ask_model(model, scenario, patience=1.0)
+        await _ask_model(model, scenario, wait_s=1.0)
     if scenario != "reset":
         wait_until(lambda: model.model.requests[-1].hung_up, "the hang-up")
 

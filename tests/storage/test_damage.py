@@ -22,7 +22,7 @@ from .test_storage import build_injection
 
 PAGE_SIZE, INJECTION_COUNT = 4096, 60
 RANDOM = random.Random(7)
-Harm = Callable[[bytearray], None]
+Impact = Callable[[bytearray], None]
 
 
 async def create_journal(folder: Path) -> bytearray:
@@ -42,7 +42,7 @@ async def create_journal(folder: Path) -> bytearray:
     return bytearray((folder / DATABASE_FILE).read_bytes())
 
 
-def build_overwrite(start: int, length: int) -> Harm:
+def build_overwrite(start: int, length: int) -> Impact:
     def overwrite(image: bytearray) -> None:
         image[start : start + length] = RANDOM.randbytes(length)
 
@@ -99,7 +99,7 @@ def test_no_two_tables_look_alike() -> None:
 
 
 @pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS)
-async def test_what_can_be_read_goes_on(tmp_path: Path, harm: Harm) -> None:
+async def test_what_can_be_read_goes_on(tmp_path: Path, harm: Impact) -> None:
     image = await create_journal(tmp_path)
     harm(image)
     (tmp_path / DATABASE_FILE).write_bytes(image)

@@ -23,8 +23,10 @@ async def test_a_ticket_ends_with_its_fault(tmp_path, monkeypatch, is_over, last
     monkeypatch.setattr(fault_times, "list_fault_times", list_faults)
     async with open_database(tmp_path) as db:
         for store in ("tikv1", "tikv2"):
-            sighting = tickets.Sighting("lab", "lab", "LIVE", store, "exited", "critical", 101.0, last_seen, [], {})
-            await tickets.record_sighting(db, "ann", sighting)
+            snapshot = tickets.IncidentSnapshot(
+                "lab", "lab", "LIVE", store, "exited", "critical", 101.0, last_seen, [], {}
+            )
+            await tickets.record_incident(db, "ann", snapshot)
         if is_watched:
             await leases.acquire_lease(db, "lab", f"{leases.TICKET_LEASE_PREFIX}1", "ann", 0.0)
         for _ in range(2):
@@ -45,8 +47,10 @@ def test_injected_load_explains_the_ticket_of_any_store():
 async def test_a_drill_ends_its_own_tickets_alone(tmp_path):
     async with open_database(tmp_path) as db:
         for store, record in (("tikv1", "drill.jsonl"), ("tikv2", "other.jsonl")):
-            sighting = tickets.Sighting("lab", "lab", "SIMULATED", store, "exited", "critical", 1, 2, [], {}, record)
-            await tickets.record_sighting(db, "ann", sighting)
+            snapshot = tickets.IncidentSnapshot(
+                "lab", "lab", "SIMULATED", store, "exited", "critical", 1, 2, [], {}, record
+            )
+            await tickets.record_incident(db, "ann", snapshot)
         await fault_times.end_drill_tickets(db, "drill.jsonl", "cut-off")
         found = {t.id: (t.state, t.injection) for t in await tickets.list_tickets(db)}
     assert found == {"T1": ("resolved", "the drill cut-off"), "T2": ("open", "")}

@@ -28,7 +28,7 @@ from .test_tickets import EXIT_SIGHTING
 @pytest.fixture
 async def db(tmp_path: Path) -> AsyncIterator[Database]:
     db = await Database.open_in(tmp_path)
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.apply_act(db, "ann", "T1", TicketAct.NOTE, "The Übertragung was full of duplicates")
     for n in range(3):
         await audit.append(db, "ann", "arm", {"reason": f"the disk of tikv{n} was changed"})
@@ -50,7 +50,7 @@ async def test_all_words_by_their_beginnings_newest_first(db: Database) -> None:
 
 
 async def test_the_index_follows_what_changes(db: Database) -> None:
-    await tickets.record_sighting(db, "ann", replace(EXIT_SIGHTING, evidence=["it exited", "its lease ran out"]))
+    await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, evidence=["it exited", "its lease ran out"]))
     assert await find_names(db, "lease") == [("ticket", "T1")]
     await db.execute("DELETE FROM audit WHERE seq = 2")
     await db.execute("UPDATE audit SET data = 'another' WHERE seq = 3")

@@ -16,7 +16,7 @@ import pytest
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit
-from console.storage.journal import Journal, OvertakenError
+from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.labs import (
     EMBEDDED_PREFIX,
     close_ended_simulations,
@@ -76,7 +76,7 @@ async def test_a_late_revert_does_not_reopen_what_another_has_reverted(db: Datab
     await journal.begin(stale)
     reverted = await journal.move(stale, InjectionEvent.RECOVERED)
     for event in (InjectionEvent.REVERT_BEGAN, InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_POSTPONED):
-        with pytest.raises(OvertakenError):
+        with pytest.raises(ConcurrentUpdateError):
             await journal.move(stale, event)
     assert await journal.list_live() == []
     assert (await journal.move(reverted, InjectionEvent.REVERT_BEGAN)).state.live, "who knows that may repeat it"
@@ -98,7 +98,7 @@ async def test_the_journal_allows_what_the_table_allows(db: Database, event: Inj
         injection = build_injection(before.value, state=before)
         await journal.begin(injection)
         allowed = event.before in (None, before)
-        with contextlib.nullcontext() if allowed else pytest.raises(OvertakenError):
+        with contextlib.nullcontext() if allowed else pytest.raises(ConcurrentUpdateError):
             assert (await journal.move(injection, event)).state is event.after
         stored = await journal.get(injection.id)
         assert stored is not None

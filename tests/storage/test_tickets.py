@@ -10,9 +10,9 @@ import pytest
 
 from console.model.ticket import TicketAct, TicketState
 from console.storage import Database, tickets
-from console.storage.tickets import Sighting, TicketError
+from console.storage.tickets import IncidentSnapshot, TicketError
 
-EXIT_SIGHTING = Sighting(
+EXIT_SIGHTING = IncidentSnapshot(
     "lab/1", "lab", "LIVE", "tikv1", "exited", "warning", 1000.0, 1001.0, ["it exited"], {"fault": "kill"}, "r1"
 )
 
@@ -30,12 +30,12 @@ async def list_events(db: Database, ticket: str) -> list[str]:
 
 async def test_two_consoles_and_a_restart_make_one_ticket_of_one_incident(tmp_path: Path) -> None:
     first, second = await Database.open_in(tmp_path), await Database.open_in(tmp_path)
-    assert await tickets.record_sighting(first, "ann", EXIT_SIGHTING) == "T1"
-    assert await tickets.record_sighting(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)) == "T1"
+    assert await tickets.record_incident(first, "ann", EXIT_SIGHTING) == "T1"
+    assert await tickets.record_incident(second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)) == "T1"
     await tickets.record_end(first, "ann", "T1", 1010.0, "well")
     await first.close()
     await tickets.record_end(second, "bob", "T1", 1011.0, "well")
-    await tickets.record_sighting(
+    await tickets.record_incident(
         second, "bob", replace(EXIT_SIGHTING, began_wall=1000.4)
     )  # this console sees the end later
     (kept,) = await tickets.list_tickets(second)
@@ -45,9 +45,9 @@ async def test_two_consoles_and_a_restart_make_one_ticket_of_one_incident(tmp_pa
 
 
 async def test_error_that_is_back_reopens_its_ticket_and_other_error_has_its_own(db: Database) -> None:
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_end(db, "ann", "T1", 1010.0, "well")
-    assert await tickets.record_sighting(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"
+    assert await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"
     (kept,) = await tickets.list_tickets(db)
     assert (kept.count, kept.state, kept.is_open, kept.record, kept.first_wall) == (
         2, TicketState.OPEN, True, "r2", 1000.0,
@@ -57,12 +57,12 @@ async def test_error_that_is_back_reopens_its_ticket_and_other_error_has_its_own
         replace(EXIT_SIGHTING, symptom="paused"),
         replace(EXIT_SIGHTING, lab="lab/2"),
     ):
-        assert await tickets.record_sighting(db, "ann", other) != "T1"
+        assert await tickets.record_incident(db, "ann", other) != "T1"
     assert len(await tickets.list_tickets(db)) == 4
 
 
 async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> None:
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.apply_act(db, "ann", "t1", TicketAct.HOLD, "look at the disk")
     await tickets.record_end(db, "ann", "T1", 1010.0, "well")
     (kept,) = await tickets.list_tickets(db, unresolved=True)
@@ -72,7 +72,7 @@ async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> No
 
 
 async def test_an_answer_says_so_and_takes_nobody_off_it(db: Database) -> None:
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_diagnosis(db, "T1", "rules", {"fault": "kill"})
     assert (await tickets.list_tickets(db))[0].state is TicketState.DIAGNOSED
     await tickets.apply_act(db, "ann", "T1", TicketAct.ACK, "")
@@ -93,7 +93,7 @@ async def test_an_answer_says_so_and_takes_nobody_off_it(db: Database) -> None:
 async def test_what_cannot_be_done_is_one_sentence_and_changes_nothing(
     db: Database, ticket: str, acts: list[TicketAct], said: str
 ) -> None:
-    await tickets.record_sighting(db, "ann", EXIT_SIGHTING)
+    await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     for act in acts[:-1]:
         await tickets.apply_act(db, "ann", ticket, act, "")
     before = await tickets.list_tickets(db), await list_events(db, "T1")
@@ -108,5 +108,5 @@ async def test_the_likest_earlier_ones_come_first(db: Database) -> None:
         EXIT_SIGHTING,
         replace(EXIT_SIGHTING, component="tikv3", symptom="silent"),
     ):
-        await tickets.record_sighting(db, "ann", other)
+        await tickets.record_incident(db, "ann", other)
     assert [t.id for t in await tickets.find_similar_tickets(db, "lab/1", "tikv1", "exited")] == ["T2", "T1"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from console.model.changed_copy import replace
-from console.model.view import Chapter, Sight
+from console.model.view import Chapter, ChapterFocus
 from console.ui.commands import Command, Problem, parse_command, suggest_completions
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.regions import RegionsScreen
@@ -81,9 +81,9 @@ async def test_an_old_list_shows_its_age() -> None:
 async def test_a_chapter_opens_what_it_talks_about() -> None:
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as d:
-        await d.show(replace(view, chapter=Chapter(1, 2, "Result", "", sight=Sight.CARD)))
+        await d.show(replace(view, chapter=Chapter(1, 2, "Result", "", focus=ChapterFocus.CARD)))
         assert "not checked" in d.read_text("CardText")
-        await d.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", sight=Sight.DIAGNOSIS)))
+        await d.show(replace(view, chapter=Chapter(2, 2, "Diagnosis", "", focus=ChapterFocus.DIAGNOSIS)))
         assert d.is_screen(Dashboard)
         assert d.app.focused.id == "diagnosis"
 

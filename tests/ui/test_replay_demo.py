@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from console.model.view import Chapter, Sight
+from console.model.view import Chapter, ChapterFocus
 from console.ui.screens.card import CardScreen
 
 from . import fakes
@@ -105,7 +105,9 @@ async def test_space_goes_to_the_next_chapter_in_every_pane() -> None:
 
 async def test_a_demo_ends_on_its_card_although_space_came_before_the_frame() -> None:
     async with open_app(view=fakes.build_demo()) as d:
-        d.session.view = lambda: replace(fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", sight=Sight.CARD))
+        d.session.view = lambda: replace(
+            fakes.build_demo(), chapter=Chapter(7, 7, "Result", "", focus=ChapterFocus.CARD)
+        )
         await d.press("space")
         assert isinstance(d.app.current, CardScreen)
 

@@ -5,14 +5,14 @@ from console.detect.ledger import Detector
 from .clients import ClientLatencyDetector, ClientLogDetector, ThroughputDetector, ViolationDetector
 from .hung_disks import HungDiskDetector
 from .instances import CrashDetector, InstanceDetector, LimitDetector
-from .load import CarrierDetector, ForeignLoadDetector
+from .load import ForeignLoadDetector, HotStoreDetector
 from .metrics import MetricsDetector
 from .own_reads import OwnReadsDetector
 from .path import EgressDetector, PathDetector
 from .pd_config import PdConfigDetector, SlowHoldDetector
 from .pd_members import PdLeaderDetector, PdMemberDetector
 from .pd_stores import PdPeersDetector, PdStoreDetector
-from .ports import PatchyDetector, PortDetector
+from .ports import IntermittentDetector, PortDetector
 from .round_trips import RoundTripDetector
 from .slow_score import SlowScoreDetector
 from .snapshots import SnapshotDetector
@@ -20,10 +20,10 @@ from .store_links import StoreLinksDetector
 
 DETECTORS: tuple[type[Detector], ...] = (
     *(LimitDetector, InstanceDetector, CrashDetector),
-    *(PortDetector, PatchyDetector, RoundTripDetector, EgressDetector, PathDetector),
+    *(PortDetector, IntermittentDetector, RoundTripDetector, EgressDetector, PathDetector),
     *(MetricsDetector, StoreLinksDetector, SlowScoreDetector, HungDiskDetector),
     *(PdConfigDetector, PdMemberDetector, PdLeaderDetector, PdStoreDetector, PdPeersDetector),
-    *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, CarrierDetector, ForeignLoadDetector),
+    *(ThroughputDetector, ClientLatencyDetector, ClientLogDetector, HotStoreDetector, ForeignLoadDetector),
     *(OwnReadsDetector, SnapshotDetector, SlowHoldDetector, ViolationDetector),
 )
 # These do not look at every store, so they run at every tick in a cluster of any size.

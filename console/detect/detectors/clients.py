@@ -14,7 +14,7 @@ from console.model.cluster import Cluster, Interval, Workload
 from console.model.component import SERVER_ROLES, Role
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.observation import name_engine_source
-from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, Complaint, FaultWord, Symptom
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.tikv.names import find_role
 
 THROUGHPUT_TUNING = Tuning(ratio=0.55, run=5, warm_up=8, window=120, adapts=True)
@@ -116,7 +116,10 @@ MAX_QUIET_INTERVALS = 3.5
 COMPLAINT_LASTS_S = 4.0
 KEEPALIVE_S = 13.0  # of silence before a client gives up on a connection: it pings after 10 s, and waits for 3 s
 OLD_LINES_S = 0.5  # a session begins with the end of the log, whose lines may be of any age
-_MIN_COUNT_BY_COMPLAINT = {Complaint.NO_SUCH_HOST: 2, Complaint.DEADLINE: 4}  # for an incident; of the others one
+_MIN_COUNT_BY_COMPLAINT = {
+    ClientErrorKind.NO_SUCH_HOST: 2,
+    ClientErrorKind.DEADLINE: 4,
+}  # for an incident; of the others one
 
 
 class ClientLogDetector(Detector):
@@ -127,7 +130,7 @@ class ClientLogDetector(Detector):
 
     def __init__(self) -> None:
         self._first_line: float | None = None
-        self._complaints: set[tuple[str, Complaint]] = set()  # that have a finding
+        self._complaints: set[tuple[str, ClientErrorKind]] = set()  # that have a finding
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the age of the last line, and each complaint."""
@@ -149,7 +152,7 @@ class ClientLogDetector(Detector):
                 alone = c.at > (self._first_line or 0.0) + OLD_LINES_S and c.count >= _MIN_COUNT_BY_COMPLAINT.get(
                     kind, 1
                 )
-                onset = c.first - (KEEPALIVE_S if kind is Complaint.KEEPALIVE else 0.0)
+                onset = c.first - (KEEPALIVE_S if kind is ClientErrorKind.KEEPALIVE else 0.0)
                 ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=alone)
 
 

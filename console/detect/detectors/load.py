@@ -178,7 +178,7 @@ MIN_SENT_RATE = 20_000.0  # bytes a second of all stores; heartbeats and raft al
 SENT_TUNING = Tuning(ratio=0.0)  # only the usual rate is of interest
 
 
-class CarrierDetector(Detector):
+class HotStoreDetector(Detector):
     """Detector of a store that served nearly all clients before they slowed down: the cause is then on that store.
 
     docs/facts/tikv.md 0.3: all keys of a small benchmark are in one region, whose leader serves every request.

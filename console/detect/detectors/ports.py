@@ -80,7 +80,7 @@ MIN_OUTCOMES = 4  # requests without an answer, and as many with one
 MIN_CHANGES = 5  # between the two
 
 
-class PatchyDetector(Detector):
+class IntermittentDetector(Detector):
     """Detector of a process that answers some requests and not others.
 
     A silent one misses every request, and a flapping link alternates between whole seconds with and without answers.

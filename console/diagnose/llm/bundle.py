@@ -54,7 +54,7 @@ class Bundle:
         return int(measure_size(self.text) / CHARS_PER_TOKEN)
 
 
-class CalmHistory:
+class BaselineHistory:
     """The figures of the seconds without an open incident; the cluster's own averages include the fault."""
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ def build_bundle(
     logs: tuple[tuple[str, tuple[str, ...]], ...] = (),
     earlier: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
-    calm: CalmHistory | None = None,
+    calm: BaselineHistory | None = None,
 ) -> Bundle:
     """Return the bundle of an incident: timeline, topology, changes from the baseline, probes, regions, gaps, changes
     in repositories, earlier tickets, logs. Without `calm`, only the throughput has a baseline."""

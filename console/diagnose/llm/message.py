@@ -44,7 +44,7 @@ class TokenUsage:
 
 
 @dataclass(frozen=True, slots=True)
-class ModelLook:
+class ToolCall:
     """One tool call of the model, with its result."""
 
     tool: str
@@ -69,7 +69,7 @@ class DiagnosisError(Exception):
     """There is no valid answer; the message is one line. Text that was streamed before stays."""
 
 
-Chunk = NarrativeText | Thinking | TokenUsage | ModelLook | DiagnosisAnswer
+Chunk = NarrativeText | Thinking | TokenUsage | ToolCall | DiagnosisAnswer
 
 
 class _Block(msgspec.Struct):

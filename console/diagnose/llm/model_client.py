@@ -22,7 +22,7 @@ from console.settings import DiagnoseSettings
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle
-from .message import Chunk, DiagnosisError, Message, ModelLook, TokenUsage, read_error_text
+from .message import Chunk, DiagnosisError, Message, TokenUsage, ToolCall, read_error_text
 from .prompt import MODEL_TOOLS, Looker, build_answer_schema, build_system_prompt, build_user_text, fence_text
 
 DEFAULT_MODEL = DiagnoseSettings().model
@@ -228,7 +228,7 @@ class ModelClient:
                 line = (
                     await look(call.name, call.arguments) if looked <= self.settings.looks else "no more looks are left"
                 )
-                yield ModelLook(call.name, call.arguments, line)
+                yield ToolCall(call.name, call.arguments, line)
                 fenced = fence_text(fence, line)
                 results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced})
             said_so_far = [block.build_request_block() for block in message.blocks.values()]

@@ -43,7 +43,7 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         severity = "critical"
         finding = f"rollback {run.rollback.value}"
         await asyncio.to_thread(_write_file, folder / "escalation.md", contact, run)
-    sighting = tickets.Sighting(
+    snapshot = tickets.IncidentSnapshot(
         lab=lab,
         project=run.project,
         mode=run.mode,
@@ -59,7 +59,7 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
     try:
         row = {"id": run.id, "rollback": run.rollback, "on_call": contact, "lab": lab, "why": run.why}
         await audit.append(db, ESCALATION_ACTOR, "escalation", {**row, "severity": severity, "finding": finding})
-        ticket = await tickets.record_sighting(db, ESCALATION_ACTOR, sighting)
+        ticket = await tickets.record_incident(db, ESCALATION_ACTOR, snapshot)
         planned = f"the faults of run {run.id}" if is_reverted else ""  # such a ticket counts as no incident
         await tickets.link_ticket(db, ESCALATION_ACTOR, ticket, injection=planned, run=run.id)
         with suppress(tickets.TicketError):  # the ticket is on hold already

@@ -9,7 +9,7 @@ from secrets import token_hex
 from typing import Any
 
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
-from console.diagnose.llm.message import Chunk, DiagnosisError, Message, ModelLook, NarrativeText, Thinking, TokenUsage
+from console.diagnose.llm.message import Chunk, DiagnosisError, Message, NarrativeText, Thinking, TokenUsage, ToolCall
 from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
 from console.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.model.diagnosis import Advice, DiagnosisStatus
@@ -169,7 +169,7 @@ class ModelAuthor:
                 async for chunk in stream:
                     if isinstance(chunk, Message):
                         break
-                    if isinstance(chunk, ModelLook):
+                    if isinstance(chunk, ToolCall):
                         tool_output += chunk.message
                     answer = self._add_chunk(answer, chunk, size)
                     yield answer
@@ -188,7 +188,7 @@ class ModelAuthor:
             return self._add_cost(replace(answer, text=text), TokenUsage(answer.tokens_in or size, out))
         if isinstance(chunk, TokenUsage):
             return self._add_cost(answer, chunk)
-        if isinstance(chunk, ModelLook):
+        if isinstance(chunk, ToolCall):
             return replace(answer, sources=(*answer.sources, f"looked: {clean_line(chunk.line, 120)}"))
         return answer
 

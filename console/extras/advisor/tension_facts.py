@@ -32,7 +32,7 @@ _FIGURE_PATTERN = re.compile(r"\{(\w+)\}")
 FigureReader = Callable[[AdviceRequest], Awaitable[str]]
 
 
-class Tension(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class TradeOff(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One tension as its file has it."""
 
     title: str
@@ -42,10 +42,10 @@ class Tension(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @cache
-def load_tensions() -> dict[str, Tension]:
+def load_tensions() -> dict[str, TradeOff]:
     """Return all tensions by name."""
     tables = toml_text.decode_toml(text_file.read_file(TENSION_FILE, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
-    return msgspec.convert(tables, dict[str, Tension])
+    return msgspec.convert(tables, dict[str, TradeOff])
 
 
 async def describe_tension(request: AdviceRequest) -> list[Fact]:

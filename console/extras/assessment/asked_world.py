@@ -89,7 +89,7 @@ async def _add_ticket(db: Database, past: PastTicket) -> None:
         "confidence": 0.9,
         "narrative": f"{past.fault} was seen.",
     }
-    sighting = tickets.Sighting(
+    snapshot = tickets.IncidentSnapshot(
         ASSESSMENT_LAB,
         "tikvlab",
         "SIMULATED",
@@ -101,7 +101,7 @@ async def _add_ticket(db: Database, past: PastTicket) -> None:
         ("seen",),
         diagnosis,
     )
-    name = await tickets.record_sighting(db, "assessment", sighting)
+    name = await tickets.record_incident(db, "assessment", snapshot)
     if past.note:
         await tickets.apply_act(db, "somebody", name, TicketAct.NOTE, past.note)
     await tickets.record_end(db, "assessment", name, began + past.seconds, "over")

@@ -29,7 +29,7 @@ _LEVELS = {Level.GREEN: 0, Level.YELLOW: 1, Level.ORANGE: 2, Level.RED: 3, Level
 LabelledValues = Iterable[tuple[str, float]]
 
 
-class Tally:
+class EventCounter:
     """Counts the events of a session for the metrics; implements `Sink`."""
 
     def __init__(self) -> None:
@@ -81,7 +81,7 @@ class MetricsCollector:
 
     read_view: Callable[[], View]
     routes: Callable[[], Mapping[str, str]] = dict  # why nothing reaches each alert route, empty while it works
-    tally: Tally = field(default_factory=Tally)
+    tally: EventCounter = field(default_factory=EventCounter)
     lag: LoopLag = field(default_factory=LoopLag)
     command_counts: Mapping[str, int] = field(default_factory=dict)  # how often each chat command was used
 

@@ -25,7 +25,7 @@ from .alerts.router import AlertRouter
 from .chat.context import ChatAdvisorApi
 from .chats import ChatAdvisor, Chats
 from .endpoints import Endpoints, ForgedRequests, serve_status
-from .figures import LoopLag, MetricsCollector, Tally
+from .figures import EventCounter, LoopLag, MetricsCollector
 from .repository_hook import build_webhook
 from .scheduled_jobs import run_schedule
 
@@ -120,7 +120,7 @@ class Watch:
         await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, unsent)
 
     def _build_collector(self, chats: Chats) -> MetricsCollector:
-        tally = Tally()
+        tally = EventCounter()
         lag = LoopLag()
         self._session.sinks.add_sink(tally)
         self._session.start_task("loop lag", lag.run())

@@ -16,7 +16,7 @@ from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
 from console.model.finite_number import parse_whole
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
-from console.observe.instance_source import SourceOutlet
+from console.observe.instance_source import SourceSink
 from console.settings import Settings
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -131,8 +131,8 @@ class DockerLab(Lab):
         known = self.compose.has_listed(container) or self.host not in self.compose.engines
         return self.compose.find_engine(container) if known else self.engine
 
-    async def observe(self, outlet: SourceOutlet) -> None:
-        await DockerSource(self.compose, outlet.directory, outlet.clock, outlet.emit, outlet.pace).run()
+    async def observe(self, sink: SourceSink) -> None:
+        await DockerSource(self.compose, sink.directory, sink.clock, sink.emit, sink.pace).run()
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, dict[str, Any]]:
         inspected = await self.compose.inspect(container)

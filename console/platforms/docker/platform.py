@@ -9,7 +9,7 @@ from typing import Any
 from console.faults.kind import FaultKind
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
-from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
+from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
 from console.faults.process import build_process_kinds
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.model.vocabulary import FaultWord
@@ -73,7 +73,7 @@ class DockerPlatform(Platform[DockerLab]):
         scheme, has_scheme, _ = address.partition("://")
         return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is one of several engines
 
-    async def find_lab(self, wanted: WantedLab) -> DockerLab:
+    async def find_lab(self, wanted: LabSelector) -> DockerLab:
         return await search.find_lab(wanted)
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> DockerLab:

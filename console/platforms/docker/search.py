@@ -7,7 +7,7 @@ import socket
 from collections.abc import Sequence
 
 from console.faults.cluster_choice import choose_cluster, list_clusters
-from console.faults.platform import WantedLab
+from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.platform import MEMBERS_MARK, NoClusterError, OpenError, PlatformError
 from console.model.text import clean_line
@@ -22,7 +22,7 @@ FIND_TIMEOUT_S = 2.0
 SIMULATED_ENGINE = "Chaos Console simulated cluster"  # the platform name that `chaos-console sim` reports
 
 
-async def find_lab(wanted: WantedLab) -> DockerLab:
+async def find_lab(wanted: LabSelector) -> DockerLab:
     """Return the lab on the engines that were named, else on the docker CLI's. Of several engines some may be away.
 
     Raises NoClusterError if nothing was named and nothing is found, else OpenError and TlsError.
@@ -61,7 +61,7 @@ async def _are_simulated(engines: Sequence[Engine]) -> bool:
     return all(SIMULATED_ENGINE in str(answer.get("Platform")) for answer in answers)
 
 
-async def _narrow_to_cluster(lab: DockerLab, wanted: WantedLab) -> DockerLab:
+async def _narrow_to_cluster(lab: DockerLab, wanted: LabSelector) -> DockerLab:
     """Return the lab of the chosen cluster, if the project has several. Raises OpenError, PlatformError."""
     if not wanted.cluster and not await lab.compose.may_have_several_clusters():
         return lab
@@ -78,7 +78,7 @@ async def _narrow_to_cluster(lab: DockerLab, wanted: WantedLab) -> DockerLab:
     return narrowed
 
 
-async def _find_projects(wanted: WantedLab, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
+async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
     """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
 
     async def ask(engine: Engine) -> dict[str, bool]:
@@ -104,7 +104,7 @@ async def _find_projects(wanted: WantedLab, engines: Sequence[Engine], timeout_s
     return allowed
 
 
-def _choose_project(wanted: WantedLab, projects_allowed: dict[str, bool], named: bool) -> str:
+def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], named: bool) -> str:
     """Return the requested project. Raises OpenError if there is none, or several candidates."""
     if wanted.project:
         if wanted.project in projects_allowed:

@@ -10,7 +10,7 @@ from console.faults.lab import Lab, ProcessControl, build_tls
 from console.model.crash import LoggedEnd
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.observe.instance_source import SourceOutlet
+from console.observe.instance_source import SourceSink
 from console.settings import Settings
 from console.tikv.crash_log import read_logged_end
 from console.tikv.tls import NO_TLS
@@ -55,8 +55,8 @@ class KubeLab(Lab):
     def find_control(self, container: str) -> ProcessControl:
         raise PlatformError("a pod is started and stopped by its controller: scale the workload with kubectl")
 
-    async def observe(self, outlet: SourceOutlet) -> None:
-        await PodSource(self.pods, outlet).run()
+    async def observe(self, sink: SourceSink) -> None:
+        await PodSource(self.pods, sink).run()
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
         return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)

@@ -13,7 +13,7 @@ from console.faults.lab import Lab
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
 from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
-from console.faults.platform import DoctorCheck, Orphan, Platform, Sweep, WantedLab
+from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS, NEEDS_SCRATCH
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
@@ -98,7 +98,7 @@ class KubePlatform(Platform[KubeLab]):
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> KubeLab:
         return KubeLab.create(KubePods.find(address), settings)
 
-    async def find_lab(self, wanted: WantedLab) -> KubeLab:
+    async def find_lab(self, wanted: LabSelector) -> KubeLab:
         try:
             pods = KubePods.find(wanted.address)
         except PlatformError as error:

@@ -10,7 +10,7 @@ from console.boundary import caps, json_text
 from console.boundary.shapes import read_mapping
 from console.model.observation import KUBE
 from console.model.platform import PlatformError
-from console.observe.instance_source import ListPublisher, SourceOutlet
+from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.supervised_source import supervise
 
 from .api.client import TOO_MANY_REQUESTS, wait_as_asked
@@ -31,10 +31,10 @@ class OutdatedError(Exception):
 class PodSource:
     """The source of everything that the API server shows of one cluster's pods."""
 
-    def __init__(self, pods: KubePods, outlet: SourceOutlet) -> None:
+    def __init__(self, pods: KubePods, sink: SourceSink) -> None:
         self._pods = pods
-        self._clock = outlet.clock
-        self._publisher = ListPublisher(KUBE, outlet, CHECK_PERIOD_S)
+        self._clock = sink.clock
+        self._publisher = ListPublisher(KUBE, sink, CHECK_PERIOD_S)
         self._health = self._publisher.health
         self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
         self._first_list = pods.last_list  # by which the cluster was found

@@ -14,7 +14,7 @@ from console.cli.common import (
     query_database,
     run_async,
 )
-from console.faults.platform import WantedLab
+from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.own_process import describe_operator
 from console.model.platform import OpenError, PlatformError
@@ -77,7 +77,7 @@ def _request_operator(lab: ProcessLab, servers: list[str]) -> None:
 
 async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
     try:
-        lab = await ProcessPlatform().find_lab(WantedLab(address, settings=load_settings()))
+        lab = await ProcessPlatform().find_lab(LabSelector(address, settings=load_settings()))
         try:
             lab.sees_all_users = True
             listed = await lab.list_anew()

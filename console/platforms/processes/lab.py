@@ -29,7 +29,7 @@ from console.model.finite_number import parse_whole
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
-from console.observe.instance_source import SourceOutlet
+from console.observe.instance_source import SourceSink
 from console.settings import get_state_dir
 from console.tikv.address import split_address
 
@@ -288,7 +288,7 @@ def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
     }
 
 
-def emit_usage(outlet: SourceOutlet, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
+def emit_usage(sink: SourceSink, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
     """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
     throttled_us = parse_whole(shown.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
     throttled_ns = parse_whole(shown.get("throttled_time")) or 1000 * throttled_us
@@ -300,4 +300,4 @@ def emit_usage(outlet: SourceOutlet, name: str, cpu_s: float, memory: int, shown
         "throttled_periods": parse_whole(shown.get("nr_throttled")) or 0,
         "disk_written": parse_whole(shown.get("write_bytes")) or 0,
     }
-    outlet.emit(Observation(outlet.clock.now(), PLATFORM, f"stats/{name}", counters))
+    sink.emit(Observation(sink.clock.now(), PLATFORM, f"stats/{name}", counters))

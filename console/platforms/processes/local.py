@@ -26,7 +26,7 @@ from console.model.own_process import BEAT_S, calculate_beat_delay
 from console.model.platform import LOCAL_SCHEME, PlatformError
 from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import ListPublisher, SourceOutlet
+from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.pace import Poll
 from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.tls import TlsAccess
@@ -183,16 +183,16 @@ class LocalLab(lab.ProcessLab):
         """The start in the facts may be a second early, in which time the process before may have crashed."""
         return await self.log_files.read_crash_log(ended, (ended.started_s or math.inf) + discovery.read_start_error())
 
-    async def observe(self, outlet: SourceOutlet) -> None:
-        publisher = ListPublisher(PLATFORM, outlet, outlet.pace.get_period(Poll.INSTANCES))
+    async def observe(self, sink: SourceSink) -> None:
+        publisher = ListPublisher(PLATFORM, sink, sink.pace.get_period(Poll.INSTANCES))
         await self._inventory.drop_departed(self._planned, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
-            async with run_meanwhile("departures", self._follow_departures(outlet)):
-                await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, outlet))
+            async with run_meanwhile("departures", self._follow_departures(sink)):
+                await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, sink))
 
-    async def _follow_departures(self, outlet: SourceOutlet) -> None:
+    async def _follow_departures(self, sink: SourceSink) -> None:
         while True:
-            await outlet.clock.sleep(membership.DEPARTURE_PERIOD_S)
+            await sink.clock.sleep(membership.DEPARTURE_PERIOD_S)
             await self._inventory.drop_departed(self._planned)
 
     def _forget_changed(self, publisher: ListPublisher, listed: Sequence[InstanceFacts]) -> None:
@@ -204,28 +204,28 @@ class LocalLab(lab.ProcessLab):
             elif before.id in now and before.published and not now[before.id].published:
                 publisher.forget(before.service)
 
-    async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, outlet: SourceOutlet) -> None:
+    async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, sink: SourceSink) -> None:
         due = 0.0
         while True:
             listed = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
             running = [c for c in listed if c.running]
             processes = {s.process.pid: s.process for s in self._inventory.servers.values()}
             watch.watch(processes[c.pid] for c in running if c.pid in processes)
-            is_due = outlet.clock.now() >= due
+            is_due = sink.clock.now() >= due
             has_changed = listed != publisher.last
             if is_due or has_changed:
-                publisher.health.period_s = outlet.pace.get_period(Poll.STATISTICS)
+                publisher.health.period_s = sink.pace.get_period(Poll.STATISTICS)
                 self._forget_changed(publisher, listed)
                 publisher.publish(listed)
                 publisher.publish_notes(self.list_notes())
             await self.log_files.mark_processes(running)
             if is_due:
-                due = outlet.clock.now() + publisher.health.period_s
-                await self._read_usage(running, outlet)
+                due = sink.clock.now() + publisher.health.period_s
+                await self._read_usage(running, sink)
             # A second look confirms the marks of new processes, and publishes their limits.
             is_settled = listed and len(running) == len(listed) and not has_changed
             period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
-            wait_s = min(due - outlet.clock.now(), period_s)
+            wait_s = min(due - sink.clock.now(), period_s)
             await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
 
     async def _wait_for_change(self, watch: ProcessWatch, paused: set[int], seconds: float) -> None:
@@ -237,7 +237,7 @@ class LocalLab(lab.ProcessLab):
             if any(life.log.has_news() for life in list(self._lives.values())):
                 return
 
-    async def _read_usage(self, running: Sequence[InstanceFacts], outlet: SourceOutlet) -> None:
+    async def _read_usage(self, running: Sequence[InstanceFacts], sink: SourceSink) -> None:
         script = f"for pid in {' '.join(str(c.pid) for c in running)}; do {lab.SHOW_LIMITS}echo '#'; done"
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
         lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
@@ -252,7 +252,7 @@ class LocalLab(lab.ProcessLab):
                     lives[container.pid].limits = lab.read_limits(shown)
                     lives[container.pid].oom_kills.look(shown.get("memory_group", ""))
                     times = process.cpu_times()
-                    lab.emit_usage(outlet, container.name, times.user + times.system, memory, shown)
+                    lab.emit_usage(sink, container.name, times.user + times.system, memory, shown)
 
     async def disconnect(self) -> None:
         await super().disconnect()

@@ -20,7 +20,7 @@ from console.tikv.tls import SPEAKS_TLS
 
 from .discovery import ServerSpec, complete_address
 
-ID_PATIENCE_S = 10.0  # a playground says "started" some seconds before PD has a leader
+ID_TIMEOUT_S = 10.0  # a playground says "started" some seconds before PD has a leader
 ID_RETRY_S = 0.5
 DEPARTURE_PERIOD_S = 5.0  # between two questions whether a server has left the cluster
 _NUMBERED_MEMBER_PATTERN = re.compile(r"pd[-_]?(\d{1,9})", re.ASCII | re.IGNORECASE)
@@ -74,7 +74,7 @@ def _explain_failure(answer: PdAnswer) -> tuple[str, bool]:
 
 async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdAnswer]:
     """Return the answer of each member. While none tells an id for a cause that may pass, all are asked again."""
-    deadline = time.monotonic() + ID_PATIENCE_S
+    deadline = time.monotonic() + ID_TIMEOUT_S
     while True:
         answers = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
         is_settled = any(a.cluster_id for a in answers) or not any(a.may_pass for a in answers)

@@ -13,7 +13,7 @@ from console.faults.lab import Lab, build_tls
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS
 from console.faults.pd.placement import PLACEMENT_KINDS
-from console.faults.platform import DoctorCheck, Platform, WantedLab
+from console.faults.platform import DoctorCheck, LabSelector, Platform
 from console.faults.process import SignalPlan, SignalUndo
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
@@ -153,7 +153,7 @@ class ProcessPlatform(Platform[ProcessLab]):
             return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
         return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), settings)
 
-    async def find_lab(self, wanted: WantedLab) -> ProcessLab:
+    async def find_lab(self, wanted: LabSelector) -> ProcessLab:
         lab = await self._choose_lab(wanted.address, wanted.settings)
         try:
             await lab.list_reachable()

@@ -18,7 +18,7 @@ from console.model.component import Role, natural_sort_key
 from console.model.observation import PLATFORM
 from console.model.platform import TIUP_SCHEME, PlatformError
 from console.observe.instance_facts import InstanceFacts
-from console.observe.instance_source import ListPublisher, SourceOutlet
+from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
 from console.tikv.tls import TlsAccess, load_tls
@@ -171,8 +171,8 @@ class TiupLab(lab.ProcessLab):
         await self.list_instances()
         return [Machine(host, time.time() + lead_s) for host, lead_s in self._clock_leads.items() if host in self.hosts]
 
-    async def observe(self, outlet: SourceOutlet) -> None:
-        await _HostWatch(self, outlet).run()
+    async def observe(self, sink: SourceSink) -> None:
+        await _HostWatch(self, sink).run()
 
     # -- acting -----------------------------------------------------------------------------------------------------
 
@@ -218,10 +218,10 @@ class TiupLab(lab.ProcessLab):
 class _HostWatch:
     """Polls each host by a task of its own, so that a silent one delays no other, and publishes one list of all."""
 
-    def __init__(self, tiup: TiupLab, outlet: SourceOutlet) -> None:
+    def __init__(self, tiup: TiupLab, sink: SourceSink) -> None:
         self._lab = tiup
-        self._outlet = outlet
-        self._publisher = ListPublisher(PLATFORM, outlet, ANSWER_DEADLINE_S)
+        self._sink = sink
+        self._publisher = ListPublisher(PLATFORM, sink, ANSWER_DEADLINE_S)
         self._known: dict[str, InstanceFacts] = {}  # by id, as last shown
         self._awaited = set(tiup.hosts)  # the first list has the first answer, or the silence, of every host
         self._polled: set[str] = set()
@@ -232,7 +232,7 @@ class _HostWatch:
         try:
             while True:
                 await self._update_tasks()
-                await self._outlet.clock.sleep(POLL_S)
+                await self._sink.clock.sleep(POLL_S)
                 await self._lab.inventory.reload_if_changed()
                 await self._lab.inventory.follow_departures(self._lab.pd)
         finally:
@@ -245,7 +245,7 @@ class _HostWatch:
             self._awaited.discard(host)
             self._publisher.forget(_name_source(host))  # the guard would take its silence for stale monitoring
         for host in hosts - self._polled:
-            health = HealthReporter(_name_source(host), self._outlet.emit, self._outlet.clock, ANSWER_DEADLINE_S)
+            health = HealthReporter(_name_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S)
             self._tasks.start(host, supervise(health.name, health, partial(self._poll_host, host, health)))
         self._polled = hosts
 
@@ -263,8 +263,8 @@ class _HostWatch:
             for facts, shown in present:
                 if units.is_alive(shown):
                     cpu_s = units.read_cpu_seconds(shown)
-                    lab.emit_usage(self._outlet, facts.name, cpu_s, units.read_memory_bytes(shown), shown)
-            await self._outlet.clock.sleep(POLL_S)
+                    lab.emit_usage(self._sink, facts.name, cpu_s, units.read_memory_bytes(shown), shown)
+            await self._sink.clock.sleep(POLL_S)
 
     def _list_unobservable(self, host: str) -> list[InstanceFacts]:
         servers = [server for server in self._lab.inventory.list_present() if server.host == host]

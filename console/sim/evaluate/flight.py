@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
 
-from console.diagnose.llm.bundle import Bundle, CalmHistory, build_bundle
+from console.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.observation import Observation
 from console.model.vocabulary import FaultWord
@@ -123,7 +123,7 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     started = time.perf_counter()
     flight = _Flight(case, modes)
     flight.advance(flight.chance.uniform(*BEFORE_FAULT_S))
-    calm = CalmHistory()
+    calm = BaselineHistory()
     calm.add_sample(flight.watches[modes[-1]].cluster)
     targets = flight.choose_targets()
     component = flight.name_component(targets)
@@ -161,7 +161,7 @@ def is_hold_of_pd(diagnosed: DiagnosedIncident, world: World) -> bool:
     )
 
 
-def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: CalmHistory) -> Bundle | None:
+def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: BaselineHistory) -> Bundle | None:
     diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
     return build_bundle(diagnosed.incident, watch.cluster, calm=calm) if diagnosed else None
 

@@ -144,7 +144,7 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     if any(s.rolled == flight.target for s in view.incidents):  # each step of a rolling restart has an incident
         correct_components += tuple(flight.target.split(","))
     # An informative incident (a busy host, a planned operation) is the answer only if there was no alarm.
-    alarms = [sighting for sighting in during_fault if sighting.alarm]
+    alarms = [snapshot for snapshot in during_fault if snapshot.alarm]
     first_alarm = next(iter(alarms or during_fault), None)
     incident = first_alarm if wanted else None
     others = [s for s in view.incidents if s is not incident and s.alarm]

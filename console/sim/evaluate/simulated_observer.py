@@ -16,7 +16,7 @@ from typing import Any, Literal
 
 from console.model.observation import CONSOLE, Observation
 from console.observe import direct_probe, pd, tikv, tikv_metrics
-from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll, Tempo
+from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll, PollRate
 from console.observe.supervised_source import HEALTH_REPEAT_S
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
@@ -57,16 +57,16 @@ class RepeatedActions:
 
     def note_answer(self, name: str, answer: Mapping[str, Any]) -> None:
         """Pass an answer to the pace. If that shortens the periods, waiting actions run sooner."""
-        before = self._pace.tempo
+        before = self._pace.poll_rate
         self._pace.note_answer(name, answer)
-        if before is not Tempo.FULL and self._pace.tempo is Tempo.FULL:
+        if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
             self._plan_all()
 
     def set_operator_idle(self, idle: bool) -> None:
         """Set whether the operator of this console is idle."""
-        before = self._pace.tempo
+        before = self._pace.poll_rate
         self._pace.set_operator_idle(idle)
-        if before is Tempo.IDLE and not idle:
+        if before is PollRate.IDLE and not idle:
             self._plan_all()
 
     def _plan_all(self) -> None:

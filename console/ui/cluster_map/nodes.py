@@ -22,7 +22,7 @@ from console.model.text import pluralize
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
-from console.ui.status_words import HARM_TONES, LoadState, find_load_state
+from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
 from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 
@@ -329,7 +329,7 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
         words = status.client_state.words.removeprefix("clients ")
         if series.present_loss is not None and not series.present_loss.stall.present_s:
             words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
-        return (words, HARM_TONES[status.client_state.harm])
+        return (words, IMPACT_TONES[status.client_state.impact])
     if series.is_by_reads:
         return ("own reads are served", "dim")
     state = find_load_state(view)

@@ -38,7 +38,7 @@ class Pane(Listing):
     @property
     def is_highlighted(self) -> bool:
         """Whether a caption talks about this pane. Its title then has the colour of the caption's."""
-        return self.view.sight is not None and self.view.sight == self.id
+        return self.view.focus is not None and self.view.focus == self.id
 
     def build_heading(self) -> Line:
         mark = (f" /{self.filter_text}", "accent") if self.filter_text else ""

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 from console.model.cluster_level import list_reasons
-from console.model.cluster_status import Harm, build_cluster_status
+from console.model.cluster_status import Impact, build_cluster_status
 from console.model.diagnosis import (
     LASTED_BLANK,
     RULES_AUTHOR,
@@ -266,7 +266,7 @@ class DiagnosisView(Pane):
     def _build_no_diagnosis(self, columns: int) -> list[Line]:
         if self.view.is_opinion_hidden:
             text = "The diagnosis comes after your own answer."
-        elif build_cluster_status(self.view).state.harm is Harm.NONE:
+        elif build_cluster_status(self.view).state.impact is Impact.NONE:
             text = "No incident. One is diagnosed here as soon as it is detected."
         elif build_cluster_status(self.view).is_unknown:
             reason = next(iter(list_reasons(self.view.cluster, self.view.incidents)), "the state is unknown")

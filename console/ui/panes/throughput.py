@@ -23,7 +23,7 @@ from console.ui.formatting import (
     round_to_two_digits,
 )
 from console.ui.status_words import (
-    HARM_TONES,
+    IMPACT_TONES,
     UNIT_BY_STATE,
     LoadState,
     find_last_interval,
@@ -144,7 +144,7 @@ class Throughput(Pane):
         baseline_rate = format_count(round_to_two_digits(baseline_ops))
         if status.client_state is not None and status.series.present_loss is not None:
             rate = format_count(round_to_two_digits(status.series.intervals[-1].ops))  # as in map and diagnosis
-            return line((f"{rate} of the usual {baseline_rate} {unit}", HARM_TONES[status.client_state.harm]))
+            return line((f"{rate} of the usual {baseline_rate} {unit}", IMPACT_TONES[status.client_state.impact]))
         if is_catching_up(last.ops, baseline_ops):
             word = (
                 "catching up"

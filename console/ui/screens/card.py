@@ -5,7 +5,7 @@ from __future__ import annotations
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.view import Sight, View
+from console.model.view import ChapterFocus, View
 from console.ui.closing_card import ClosingCard
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
@@ -49,7 +49,7 @@ class CardScreen(PlayableScreen, inherit_bindings=False):
 
     def watch_view(self, old: View, new: View) -> None:
         super().watch_view(old, new)
-        if old.sight is Sight.CARD and new.sight not in (Sight.CARD, None):  # the presenter has gone back
+        if old.focus is ChapterFocus.CARD and new.focus not in (ChapterFocus.CARD, None):  # the presenter has gone back
             self.close()
 
     def action_card(self) -> None:

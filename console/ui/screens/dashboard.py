@@ -11,7 +11,7 @@ from textual.timer import Timer
 from textual.widget import Widget
 
 from console.model.component import natural_sort_key
-from console.model.view import Sight, View
+from console.model.view import ChapterFocus, View
 from console.ui.keys import Key, Where, build_bindings, list_keys
 from console.ui.layout import COMPACT_SCREEN, LayoutInput, PaneLayout, has_size
 from console.ui.messages import RevertRequested
@@ -101,24 +101,24 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         super().watch_view(old, new)
         if _list_what_keys_need(old) != _list_what_keys_need(new):
             self.refresh_chrome()
-        if new.sight is not old.sight:
+        if new.focus is not old.focus:
             self.call_after_refresh(self._open_sight)
 
     def _open_sight(self) -> None:
         """Open the card, or give the focus to the pane that a chapter talks about, once no dialog is open."""
-        sight = self.view.sight
-        if sight is Sight.CARD and self.is_current:
-            self.console.show_screen(sight)
-        elif (pane := next((p for p in self.panes if p.id == sight), None)) is not None:
+        focus = self.view.focus
+        if focus is ChapterFocus.CARD and self.is_current:
+            self.console.show_screen(focus)
+        elif (pane := next((p for p in self.panes if p.id == focus), None)) is not None:
             self.focus_behind_overlay(pane)
 
     def action_next(self) -> None:
         """Go on. A demo ends on its card, also if the key comes before the frame that would have opened it."""
         session = self.console.session
-        is_ending = session is not None and session.view().sight is Sight.CARD
+        is_ending = session is not None and session.view().focus is ChapterFocus.CARD
         super().action_next()
         if is_ending:
-            self.console.show_screen(Sight.CARD)
+            self.console.show_screen(ChapterFocus.CARD)
 
     def refresh_layout(self) -> None:
         """Lay the panes out again. A child asks for it, because only that makes its parent arrange again."""

@@ -166,7 +166,7 @@ class ReportList(Listing):
         self.post_message(self.MarkRequested(self.cursor))
 
 
-class Reading(Listing):
+class ReportText(Listing):
     """The text of a report, or a comparison of two runs."""
 
     def __init__(self) -> None:
@@ -206,7 +206,7 @@ class ReportsScreen(LoadedScreen):
 
     def compose_body(self) -> ComposeResult:
         yield ReportList()
-        yield Reading()
+        yield ReportText()
 
     def set_filter(self, wanted: str) -> None:
         super().set_filter(wanted)
@@ -215,7 +215,7 @@ class ReportsScreen(LoadedScreen):
     async def _load_data(self) -> None:
         session = self.console.session
         shown = self.query_one(ReportList)
-        reading = self.query_one(Reading)
+        reading = self.query_one(ReportText)
         if session is None:
             shown.problem = "Not connected: the reports are read once there is a session."
             shown.rebuild()
@@ -237,7 +237,7 @@ class ReportsScreen(LoadedScreen):
 
     def _show_problem(self, problem: str) -> None:
         self._show_entries((), problem)
-        self.query_one(Reading).show_report("", (), None)
+        self.query_one(ReportText).show_report("", (), None)
 
     def _show_entries(self, entries: tuple[ReportEntry, ...], problem: str = "") -> None:
         shown = self.query_one(ReportList)
@@ -254,7 +254,7 @@ class ReportsScreen(LoadedScreen):
     @on(Listing.Chosen)
     def _focus_report(self) -> None:
         """Move the focus to the text of the report, so that the keys scroll it."""
-        self.query_one(Reading).focus()
+        self.query_one(ReportText).focus()
 
     @on(ReportList.MarkRequested)
     def _toggle_mark(self, message: ReportList.MarkRequested) -> None:
@@ -271,7 +271,7 @@ class ReportsScreen(LoadedScreen):
     def go_back(self) -> None:
         """Go back from the text to the list, from a comparison to the report, then as on every screen."""
         shown = self.query_one(ReportList)
-        if self.query_one(Reading).has_focus:
+        if self.query_one(ReportText).has_focus:
             shown.focus()
         elif shown.marked:
             shown.marked = ()

@@ -141,7 +141,7 @@ class Keystrokes:
         return f"{PASTE_START}{''.join(paste)}{PASTE_END}"
 
 
-class KeyOrder:
+class KeyQueue:
     """The queue of keys and pastes that wait for an app, which gets them one at a time.
 
     Textual chooses the receiver of a key on arrival. Keys arrive together over a slow link, and the letters for a
@@ -232,7 +232,7 @@ class TerminalDriver(LinuxDriver):
         super().__init__(*arguments, **options)
         self.exit_event: WakingEvent = WakingEvent()
         self._event_slots = BoundedSemaphore(MAX_WAITING_EVENTS)
-        self._keys = KeyOrder(self._app)
+        self._keys = KeyQueue(self._app)
         self._frame_parts: list[str] | None = None
 
     def write(self, data: str) -> None:

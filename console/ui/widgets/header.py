@@ -9,12 +9,12 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.model.cluster_status import Harm, build_cluster_status
+from console.model.cluster_status import Impact, build_cluster_status
 from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, round_to_two_digits, shorten_number
 from console.ui.host import BLANK_VIEW
 from console.ui.status_words import (
-    HARM_TONES,
+    IMPACT_TONES,
     UNIT_BY_STATE,
     LoadState,
     choose_console_word,
@@ -94,9 +94,9 @@ def _build_mode(view: View) -> Part:
 def _build_state(view: View) -> Line:
     """Return the state of the cluster. While somebody is to find the fault, only what clients and data suffer."""
     state = build_cluster_status(view).state
-    if view.is_opinion_hidden and state.harm < Harm.SLOWED:
+    if view.is_opinion_hidden and state.impact < Impact.SLOWED:
         return ()
-    style = "chip-quiet" if state.harm is Harm.NONE else f"chip-{HARM_TONES[state.harm]}"
+    style = "chip-quiet" if state.impact is Impact.NONE else f"chip-{IMPACT_TONES[state.impact]}"
     words = state.words.upper()
     if words.endswith((" S", " MIN", " H")):
         head, _, unit = words.rpartition(" ")

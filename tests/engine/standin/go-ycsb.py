@@ -146,8 +146,8 @@ def print_totals() -> None:
 
 def request(key: str, line: str) -> str:
     """Return one line of answer from the leader of the key's region. Raises OSError if that takes too long."""
-    region, patience = str(zlib.crc32(key.encode()) % REGION_COUNT), time.monotonic() + GIVE_UP_S
-    while time.monotonic() < patience:
+    region, timeout = str(zlib.crc32(key.encode()) % REGION_COUNT), time.monotonic() + GIVE_UP_S
+    while time.monotonic() < timeout:
         update_routes()
         if region in LEADER_ADDRESSES:
             host, port = LEADER_ADDRESSES[region].split(":")

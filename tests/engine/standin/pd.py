@@ -296,8 +296,8 @@ def _answer_through_leader(method: str, path: str, body: Any, hops: str | None) 
         return _carry_out(method, path, body)
     if hops:
         return 500, "[PD:apiutil:ErrRedirectToNotLeader]redirect to not leader"
-    patience = time.monotonic() + 3
-    while THIS_MEMBER.leader is None and time.monotonic() < patience:
+    timeout = time.monotonic() + 3
+    while THIS_MEMBER.leader is None and time.monotonic() < timeout:
         time.sleep(0.05)
     if THIS_MEMBER.leader is None:
         return 503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader"

@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 MAX_SILENCE_S = 60.0
 # How long a request waits for a tunnel that is being opened. A probe has 0.5 s in all, and its time is measured.
-PROBE_PATIENCE_S = 0.1
-PATIENCE_S = 1.5
+PROBE_TIMEOUT_S = 0.1
+TIMEOUT_S = 1.5
 TLS_CHECK_PERIOD_S = 60.0
 TLS_CHECK_WAIT_S = 0.3
 _NOT_REACHED = "error trying to reach service"  # the API server's words for a pod that does not answer
@@ -186,10 +186,10 @@ async def _pass_by_tunnel(
     pool: TunnelPool, request: web.BaseRequest, headers: Mapping[str, str], body: bytes
 ) -> web.StreamResponse:
     """Ask the pod. A kept tunnel may have ended unnoticed, so a GET that loses one is sent once more."""
-    patience_s = PATIENCE_S if request.keep_alive else PROBE_PATIENCE_S
+    timeout_s = TIMEOUT_S if request.keep_alive else PROBE_TIMEOUT_S
     may_repeat = request.method == "GET"
     while True:
-        async with pool.lend_tunnel(f"{request.method} {request.raw_path}", patience_s) as tunnel:
+        async with pool.lend_tunnel(f"{request.method} {request.raw_path}", timeout_s) as tunnel:
             try:
                 head = await tunnel.send_request(request.method, request.raw_path, headers, body)
             except (ConnectionError, PlatformError):

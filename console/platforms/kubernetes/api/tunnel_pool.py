@@ -48,13 +48,13 @@ class TunnelPool:
         self._tasks: set[asyncio.Task[None]] = set()
 
     @contextlib.asynccontextmanager
-    async def lend_tunnel(self, request: str, patience_s: float) -> AsyncIterator[PodTunnel]:
+    async def lend_tunnel(self, request: str, timeout_s: float) -> AsyncIterator[PodTunnel]:
         """Yield a tunnel for one request. Waits without end as long as the pod is silent.
 
         Raises ConnectionError for a closed port. Raises PlatformError if the pod could not be asked, also if a tunnel
-        takes more than `patience_s` to open: that time says nothing about the pod.
+        takes more than `timeout_s` to open: that time says nothing about the pod.
         """
-        tunnel = await self._take_tunnel(request, patience_s)
+        tunnel = await self._take_tunnel(request, timeout_s)
         self._busy[tunnel] = request
         try:
             yield tunnel
@@ -66,7 +66,7 @@ class TunnelPool:
             else:
                 self._release(tunnel)
 
-    async def _take_tunnel(self, request: str, patience_s: float) -> PodTunnel:
+    async def _take_tunnel(self, request: str, timeout_s: float) -> PodTunnel:
         began = time.monotonic()
         while True:
             if request in self._busy.values():  # the pod owes this very answer, and another tunnel would not help
@@ -80,7 +80,7 @@ class TunnelPool:
             waited_s = time.monotonic() - began
             if not self._busy or waited_s >= SHARING_WAIT_S:
                 self._begin_opening()
-            is_over = waited_s >= patience_s or not (self._is_opening or self._busy)
+            is_over = waited_s >= timeout_s or not (self._is_opening or self._busy)
             if is_over and not isinstance(self._failure, TimeoutError):
                 opening = PlatformError("the port-forward is being opened", retryable=True)
                 raise (self._failure or opening).with_traceback(None)

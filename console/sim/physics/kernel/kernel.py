@@ -11,7 +11,7 @@ from string import ascii_lowercase
 from typing import Literal
 
 from .event_queue import Action, SimTimeline, SimTimer
-from .noise import HostStrain, RandomStreams
+from .noise import CpuShortage, RandomStreams
 
 MIB = 1 << 20
 REGIONS_A_STORE = 4
@@ -104,7 +104,7 @@ class SimKernel:
         self.spec = spec
         self.timeline = SimTimeline()
         self.chance = RandomStreams(spec.seed)
-        self.strain = HostStrain(self.chance("strain"), spec.strain)
+        self.strain = CpuShortage(self.chance("strain"), spec.strain)
         self.version = 0  # grows with every change: values derived from the world are valid for one version
         self.counter_updaters: list[Action] = []
         self.refreshers: list[Action] = []

@@ -19,7 +19,7 @@ SLOWDOWN_PER_WAIT_S = 100.0  # per second of mean wait
 FREEZE_DURATION_S = (0.08, 1.1)
 
 
-class HostStrain:
+class CpuShortage:
     """The shortage of CPU time. Must be asked in the order of time.
 
     Args:

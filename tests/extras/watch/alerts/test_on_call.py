@@ -29,10 +29,10 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 async def open_ticket(db: Database, component: str = "tikv1") -> str:
     said = {"fault": "kill", "narrative": f"{component} was killed.", "action": "start it"}
-    seen = tickets.Sighting(
+    seen = tickets.IncidentSnapshot(
         "lab", "p", "LIVE", component, "exited", "critical", INCIDENT_START, INCIDENT_START, ["gone"], said
     )
-    return await tickets.record_sighting(db, "watch", seen)
+    return await tickets.record_incident(db, "watch", seen)
 
 
 class Duty:

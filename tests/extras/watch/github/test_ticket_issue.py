@@ -24,8 +24,10 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
     opened = await Database.open_in(tmp_path)
     now = time.time()
     said = {"fault": "kill", "confidence": 0.9, "narrative": "killed, says @ops"}
-    await tickets.record_sighting(
-        opened, "w", tickets.Sighting("l", "p", "LIVE", "tikv1", "exited", "critical", now, now, ["it is gone"], said)
+    await tickets.record_incident(
+        opened,
+        "w",
+        tickets.IncidentSnapshot("l", "p", "LIVE", "tikv1", "exited", "critical", now, now, ["it is gone"], said),
     )
     yield opened
     await opened.close()
