@@ -40,7 +40,7 @@ def match_incident(zero: float, components: Collection[str] | None, incidents: S
     candidates = [i for i in incidents if not i.flicker]
     since = [i for i in candidates if _can_be_effect(zero, i.opened, i.began)]
     for incident in since:
-        if incident.components and (components is None or set(resources) & set(incident.components)):
+        if incident.components and (components is None or set(components) & set(incident.components)):
             return incident
     for incident in since:
         if not incident.components:
@@ -97,7 +97,7 @@ async def find_earlier_start(resources: SessionResources, lab: str, incident: In
         ongoing = await tickets.list_ongoing_tickets(db, lab, resources.clock.wall())
     except StorageError:
         return None
-    if console is None or not console.alive or components.keeps_history:
+    if console is None or not console.alive or resources.keeps_history:
         return None
     return max((t.began_wall for t in ongoing if t.component == identify_cause(incident)[0]), default=None)
 

@@ -73,7 +73,7 @@ class DemoSession:
         pass
 
     @property
-    def components(self) -> Any:
+    def resources(self) -> Any:
         clock = SimpleNamespace(to_real_seconds=lambda s: s, sleep=self._sleep)
         return SimpleNamespace(clock=clock, actor=None)
 

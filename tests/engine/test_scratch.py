@@ -21,7 +21,7 @@ from console.settings import Settings
 
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins
-from .test_last_words import run_docker
+from .test_crash_log import run_docker
 
 pytestmark = pytest.mark.thorough
 

@@ -17,7 +17,7 @@ from console.platforms.processes.discovery import identify_process
 from console.platforms.processes.process_watch import ExitStatus, OomCounter, ProcessWatch
 from console.platforms.processes.shell import Shell
 from console.session.live import Session
-from tests.tikv.test_last_words import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
+from tests.tikv.test_crash_log import GO_PANIC, GO_WORDS, SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
 from .conftest import DEADLINE_S, StandIns, inject, open_console, revert, wait_for_name
 from .test_tiup import hosts  # noqa: F401  (a fixture)

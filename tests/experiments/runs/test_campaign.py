@@ -54,7 +54,7 @@ class CampaignSession:
     hang: str = ""
 
     @property
-    def components(self) -> Any:
+    def resources(self) -> Any:
         return SimpleNamespace(clock=SimpleNamespace(speed=1.0), actor=SimpleNamespace(disarmed=self.disarmed))
 
     def view(self) -> Any:

@@ -37,7 +37,7 @@ class ExperimentSession:
     beside: list[asyncio.Task[object]] = field(default_factory=list)
 
     @property
-    def components(self) -> Any:
+    def resources(self) -> Any:
         policy = SimpleNamespace(read_only=self.read_only, limit=self.limit, who="ann")
         actor = SimpleNamespace(policy=policy, disarmed="") if self.actor else None
         return SimpleNamespace(actor=actor, no_actor_reason="only PD is known")
@@ -205,7 +205,7 @@ async def test_a_run_that_cannot_be_written_down_has_failed(execution: Execution
 
 def test_a_session_without_a_database_has_none() -> None:
     for db in (None, cast(Database, object())):
-        session = SimpleNamespace(components=SimpleNamespace(db=db, experiments=None))
+        session = SimpleNamespace(resources=SimpleNamespace(db=db, experiments=None))
         install_experiments(cast(Session, session), HOME_FOLDER)
         assert (session.resources.experiments is None) is (db is None)
 

@@ -13,7 +13,7 @@ import pytest
 
 from console.platforms.docker.crash_log import read_crash_log
 from console.platforms.docker.engine import Engine, find_endpoint, parse_container
-from tests.tikv.test_last_words import SNAPSHOT_PANIC, SNAPSHOT_WORDS
+from tests.tikv.test_crash_log import SNAPSHOT_PANIC, SNAPSHOT_WORDS
 
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins

@@ -53,5 +53,5 @@ async def test_the_first_alert_names_a_fault_that_another_process_has_just_injec
         assert isinstance(await injector.operations.inject(InjectionRequest("pause", "tikv1")), tuple)
         watch = Watch(watcher, Settings(), tmp_path, print)
         while not (alerts := [a for a in await watch._list_due_alerts() if "tikv1" in a.title]):
-            await watcher.components.clock.sleep(0.1)
+            await watcher.resources.clock.sleep(0.1)
         assert "injected faults: pause on tikv1" in alerts[0].text
