@@ -19,7 +19,7 @@ from console.cluster import workload as client_log
 from console.detect import detectors
 from console.detect.detectors import DETECTORS
 from console.detect.ledger import Detector
-from console.detect.symptoms import SYMPTOMS, Standing
+from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.diagnose.signatures import Clue, load_signatures
 from console.faults.kind import FaultKind
 from console.faults.platform import NOT_OFFERED
@@ -208,7 +208,7 @@ def test_every_complaint_is_read_and_has_its_words(complaint: ClientErrorKind) -
 @pytest.mark.parametrize("clue", [*Clue, *Symptom])
 def test_every_clue_is_weighed_or_explains(clue: Clue | Symptom) -> None:
     is_weighed = any(clue in (*s.weights, *s.missing, *s.when) for s in load_signatures().values())
-    is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].standing is Standing.FACT
+    is_fact = isinstance(clue, Symptom) and SYMPTOMS[clue].strength is EvidenceStrength.FACT
     assert is_fact or is_weighed != (clue in UNWEIGHED_CLUES), (
         f"{clue}: weigh it in a file of console/diagnose/signatures, or say in UNWEIGHED_CLUES of this file what it is "
         "there for; not both"

@@ -104,7 +104,7 @@ async def test_a_status_port(first: bytes) -> None:
 async def test_an_answer_shorter_than_it_says_on_a_held_connection() -> None:
     async with serve_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") as where:
         connection = probe.Connection(held=True)
-        assert (await connection.ask(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
+        assert (await connection.send_request(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
         connection.close()
 
 

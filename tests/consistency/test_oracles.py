@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from console.consistency import recorder
-from console.consistency.config import CONCLUDE_LINE, build_order
+from console.consistency.config import CONCLUDE_LINE, build_config
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
@@ -44,7 +44,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         lab = WorldLab(world, LoopClock(spec.epoch + SETTLE_S))
         db = Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
-        order = build_order(lab, db.path, Settings(), "run", spec.stores)
+        order = build_config(lab, db.path, Settings(), "run", spec.stores)
         running = WorldRecorder(lab, db, replace(order, oracles=tuple(Oracle), settle_s=90))
         states = running.follow_states()
         while (await anext(states)).analysis.checked < 20:

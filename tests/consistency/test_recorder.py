@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from console.consistency import keys, recorder
-from console.consistency.config import build_order
+from console.consistency.config import build_config
 from console.demo.tape.virtual_session import (
     SETTLE_S,
     LoopClock,
@@ -65,7 +65,7 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         world.advance(SETTLE_S)
         lab, db = WorldLab(world, LoopClock(spec.epoch)), Database.open_in_memory(tmp_path)
         ticking = asyncio.create_task(keep_advancing(lab))
-        running = WorldRecorder(lab, db, build_order(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
+        running = WorldRecorder(lab, db, build_config(lab, db.path, Settings(), f"run{spec.seed}", spec.stores))
         states = running.follow_states()
         while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from console.consistency.config import build_order
+from console.consistency.config import build_config
 from console.consistency.oracles.settling import SettlingChecker
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.oracles import OracleResult
@@ -44,7 +44,7 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
             return PdAnswer("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
 
         lab.pd.request_any = lambda method, path, *_, **__: answer(method, path)
-        order = replace(build_order(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
+        order = replace(build_config(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)
         oracle = SettlingChecker(order, lab, None)
         await oracle.prepare()
         learners.update(tikv=on_tikv, tiflash=on_tiflash)

@@ -15,7 +15,7 @@ import aiomysql
 import msgspec
 import pytest
 
-from console.consistency.config import build_order
+from console.consistency.config import build_config
 from console.consistency.consent import preview_check
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError
@@ -131,7 +131,7 @@ def test_no_statement_goes_to_the_tidb_of_another_cluster(server: SqlStandIn) ->
 def run_check(folder: Path, server: SqlStandIn) -> CheckState:
     async def play() -> CheckState:
         lab, db = build_lab(), Database.open_in_memory(folder)
-        order = msgspec.structs.replace(build_order(lab, db.path, Settings(), "run-1", 3), through_sql=True)
+        order = msgspec.structs.replace(build_config(lab, db.path, Settings(), "run-1", 3), through_sql=True)
         running = WorldRecorder(lab, db, order)
         ticking = asyncio.create_task(keep_advancing(lab))
         states = running.follow_states()

@@ -19,7 +19,7 @@ from console.model.fault import DETACHED_OWNER, Injection, InjectionState, Outco
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.faults import orphans
-from console.session import supervisor as keeping
+from console.session import lab_supervisor
 from console.session.lab_supervisor import LabSupervisor
 from console.storage import Database, StorageError, leases
 from console.storage.leases import CONSOLE_LEASE, acquire_lease, find_holder, release_lease
@@ -114,7 +114,7 @@ async def run_beats(
         if done() or count > MAX_BEATS:
             raise asyncio.CancelledError
 
-    monkeypatch.setattr(keeping, "asyncio", SimpleNamespace(sleep=count_beat))
+    monkeypatch.setattr(lab_supervisor, "asyncio", SimpleNamespace(sleep=count_beat))
     with pytest.raises(asyncio.CancelledError):
         await supervisor.run(kept)
     assert done(), f"not within {MAX_BEATS} beats; told: {kept.reported}"
@@ -227,7 +227,7 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
         nonlocal count
         count += 1
         refreshed.append(hands.refreshed)
-        return count > 2 * keeping.REFRESH_EVERY_BEATS
+        return count > 2 * lab_supervisor.REFRESH_EVERY_BEATS
 
     await run_beats(mine, kept, monkeypatch, count_refreshes)
     assert refreshed[-1] == 1, "the first time, and not again"
@@ -310,7 +310,7 @@ async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: p
 
     monkeypatch.setattr(orphans, "sweep", sweep)
     monkeypatch.setattr(orphans, "sweep_helpers", sweep_helpers)
-    monkeypatch.setattr(keeping, "SWEEP_EVERY_S", 0.0)
+    monkeypatch.setattr(lab_supervisor, "SWEEP_EVERY_S", 0.0)
     await mine.claim_lease()
     await mine.keep_sweeping(kept)
     assert kept.notes == [("warn", "found helper container chx, which no live injection needs; removed")]

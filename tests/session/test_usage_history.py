@@ -17,12 +17,12 @@ def test_samples_are_kept_in_order_and_bounded_and_begin_anew_with_the_container
     for n in range(MAX_SAMPLES + 5):
         history.add_sample(build_sampled_cluster(float(n), None if n == MAX_SAMPLES + 4 else float(n)), "lab-tikv0-1")
     cpu, memory = history.list_series("lab-tikv0-1")
-    assert (cpu.name, cpu.course[0], cpu.course[-2:], len(cpu.course)) == (
+    assert (cpu.name, cpu.values[0], cpu.values[-2:], len(cpu.values)) == (
         "cpu",
         5.0,
         (MAX_SAMPLES + 3.0, None),
         MAX_SAMPLES,
     )
-    assert set(memory.course) == {float(1 << 28)}
+    assert set(memory.values) == {float(1 << 28)}
     history.add_sample(build_sampled_cluster(-1.0, None), "lab-tikv0-1")
     assert history.list_series("lab-tikv0-1") == ()

@@ -88,7 +88,7 @@ def test_a_fault_that_was_seen_and_not_named_says_both() -> None:
     pipeline = end_server("tikv1", 137)
     timing = DetectionTiming()
     injection = replace(fakes.build_injection(), kind="disk-hang", called=ENDED)
-    timing.update([injection], pipeline.evaluated, None, pipeline.cluster)
+    timing.update([injection], pipeline.diagnosed, None, pipeline.cluster)
     row = ClosingCard(replace(fakes.build_view(), timers=timing.timers)).format_text().splitlines()[3]
     assert " s, not named" in row
 
