@@ -23,18 +23,10 @@ from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.diagnose.signatures import Clue, load_signatures
 from console.faults.kind import FaultKind
 from console.faults.platform import NOT_OFFERED
-from console.model.fault import DIAGNOSIS_WORDS
+from console.model.correct_diagnosis import find_answer_word, format_answer_word, is_correct_diagnosis
+from console.model.fault_catalogue import DIAGNOSIS_WORDS, SAME_AS
 from console.model.observation import LAB, Observation
-from console.model.vocabulary import (
-    SAME_AS,
-    SYMPTOM_BY_COMPLAINT,
-    ClientErrorKind,
-    FaultWord,
-    Symptom,
-    find_answer_word,
-    format_answer_word,
-    is_correct_diagnosis,
-)
+from console.model.vocabulary import SYMPTOM_BY_COMPLAINT, ClientErrorKind, FaultWord, Symptom
 from console.observe.record import FlightRecord
 from console.session.replay.json_report import build_report
 from console.sim.evaluate.eval_case import EvalCase
@@ -102,12 +94,12 @@ def test_every_kind_can_be_named_by_a_diagnosis(kind: str) -> None:
     word = find_answer_word(kind)
     assert word in load_signatures(), (
         f"no diagnosis can name {kind}: give it a signature in a file of console/diagnose/signatures, or say in "
-        f"SAME_AS of {VOCABULARY} which word answers for it, and why"
+        "`same_as` of its row in console/model/fault_catalogue which word answers for it, and why"
     )
     assert word in DIAGNOSIS_WORDS
     assert is_correct_diagnosis(word, kind)
     assert not (kind in SAME_AS and kind in load_signatures()), (
-        f"{kind} has a signature; take it out of SAME_AS in {VOCABULARY}"
+        f"{kind} has a signature; take `same_as` out of its row in console/model/fault_catalogue"
     )
 
 

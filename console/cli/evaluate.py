@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
-from console.faults.fault_catalogue import FAULTS
 from console.model.exit_codes import ExitCode
+from console.model.fault_catalogue import FAULTS
 from console.model.observation import LAB
 from console.observe.record import RecordError, read_record
 from console.observe.record_truth import list_injections

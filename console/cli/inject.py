@@ -11,11 +11,11 @@ import click
 
 from console.faults import guard
 from console.faults.expected_effect import needs_rates
-from console.faults.fault_catalogue import FAULTS
 from console.faults.watchdog_process import keep_watchdog_ready
 from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
+from console.model.fault_catalogue import FAULTS
 from console.model.own_process import pause_garbage_collection
 from console.model.platform import OpenError
 from console.model.quantity import parse_quantity

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.consistency import CheckState, Verdict
+from console.model.fault_catalogue import FAULTS
 from console.model.fault_outcome import FaultOutcome
 from console.model.text import clean_line, find_nearest
 from console.model.view import Timer

@@ -11,7 +11,7 @@ import msgspec
 
 from console.boundary import caps, text_file, toml_text
 from console.faults import guard
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 from console.model.incident import Vantage
 from console.model.text import clean_structure, describe_not_found
 from console.model.view import ChapterFocus

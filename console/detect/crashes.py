@@ -9,9 +9,10 @@ from typing import NamedTuple
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_SIGNALS, Crash, CrashLog
 from console.model.fault import Injection
+from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
-from console.tikv.server_ends import DESTRUCTIVE_FAULTS, ENDING_FAULTS, list_wordless_ends
+from console.tikv.server_ends import list_wordless_ends
 
 from .symptoms import MOMENT_S, ORDERLY_ENDS
 
@@ -25,18 +26,22 @@ class OrderedEnd(NamedTuple):
     since: float
     until: float
     revert_began: float = math.inf  # no fault ends a process that was started after that
-    is_over_disk: bool = False  # only the end that a store gives itself over a hung disk is meant
+    expected_crashes: tuple[str, ...] = ()  # if there are any, only an end with one of these messages is meant
 
 
 def list_ordered_ends(injection: Injection, since: float, until: float = math.inf) -> list[OrderedEnd]:
     """Return the ends that an injection orders between two times; none if it leaves processes running."""
-    if injection.kind == FaultWord.DISK_HANG:
-        return [OrderedEnd(target.service, since, until, is_over_disk=True) for target in injection.targets]
-    if injection.kind in DESTRUCTIVE_FAULTS:
-        return [OrderedEnd(ALL_SERVERS, since, until)]
-    if injection.kind not in ENDING_FAULTS:
+    fault = FAULTS.get(injection.kind)
+    if fault is None:
         return []
-    return [OrderedEnd(target.service, since, until) for target in injection.targets]
+    if fault.destroys_data:
+        return [OrderedEnd(ALL_SERVERS, since, until)]
+    if not fault.ends_process and not fault.expected_crashes:
+        return []
+    return [
+        OrderedEnd(target.service, since, until, expected_crashes=fault.expected_crashes)
+        for target in injection.targets
+    ]
 
 
 def list_crashes(
@@ -49,15 +54,15 @@ def list_crashes(
 ) -> tuple[Crash, ...]:
     """Return the crashes from `since` on, oldest first.
 
-    A crash log shows a crash, except that of a store that gives up a disk which a fault has hung. No fault orders a
+    A crash log shows a crash, unless a fault expects it, as of a store that gives up a hung disk. No fault orders a
     signal such as SIGSEGV.
 
     Args:
         allows_kills: A SIGKILL of unknown origin is somebody's fault by hand, and no crash.
     """
-    hangs = [end for end in ordered if end.is_over_disk]
-    ordered = [end for end in ordered if not end.is_over_disk]
-    crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, hangs)]
+    self_ends = [end for end in ordered if end.expected_crashes]
+    ordered = [end for end in ordered if not end.expected_crashes]
+    crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, self_ends)]
     for component, t, end in list_wordless_ends(cluster, incidents):
         if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
             continue
@@ -66,10 +71,13 @@ def list_crashes(
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
-def _is_expected(crash: Crash, hangs: Sequence[OrderedEnd]) -> bool:
-    if not crash.words.is_over_hung_disk:
-        return False
-    return any(end.component == crash.component and end.since <= crash.t <= end.until + MOMENT_S for end in hangs)
+def _is_expected(crash: Crash, self_ends: Sequence[OrderedEnd]) -> bool:
+    return any(
+        end.component == crash.component
+        and end.since <= crash.t <= end.until + MOMENT_S
+        and any(message in crash.words.message for message in end.expected_crashes)
+        for end in self_ends
+    )
 
 
 def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster: Cluster) -> bool:

@@ -14,10 +14,11 @@ from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lo
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.crash import SILENT_END
 from console.model.diagnosis import LASTED_BLANK, Ambiguity, Diagnosis, Hypothesis
+from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.incident import Finding, Incident
 from console.model.region_health import count_leaders
 from console.model.text import format_duration, join_words, pluralize
-from console.model.vocabulary import LOAD_FAULTS, FaultWord, Symptom
+from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from console.model.consistency import Verdict
+from console.model.correct_diagnosis import format_answer_word
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Status
-from console.model.vocabulary import format_answer_word
 
 from . import criteria
 from .gates import RunEnding, evaluate_all_gates, find_blast_radius

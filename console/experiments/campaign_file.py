@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, text_file
-from console.faults.fault_catalogue import FAULTS
 from console.model.campaign import STOP_ON, Axes, Budget, Campaign, CampaignItem, Slo, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
+from console.model.fault_catalogue import FAULTS
 from console.model.text import find_nearest
 
 from . import library

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
+from console.model.fault_catalogue import FAULTS
 from console.model.text import clean_line, strip_unprintable
 from console.tikv.names import ROLES_BY_SELECTOR
 

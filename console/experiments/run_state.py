@@ -12,7 +12,6 @@ from typing import Any, Protocol
 import msgspec
 
 from console.detect.crashes import OrderedEnd, list_ordered_ends
-from console.faults.fault_catalogue import FAULTS
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
 from console.model.component_health import Condition, evaluate_components
@@ -32,6 +31,7 @@ from console.model.experiment import (
     StoreUse,
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
+from console.model.fault_catalogue import FAULTS
 from console.model.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from console.faults.fault_catalogue import BACKGROUND_KINDS
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault import InjectionRequest
+from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.oracles import Oracle
 
 from .validation import EXTENSION_NAME, STALE_READS, build_action

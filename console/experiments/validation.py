@@ -12,7 +12,6 @@ from typing import Any
 
 from console.boundary import text_file
 from console.boundary.shapes import read_mapping
-from console.faults.fault_catalogue import FAULTS
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
@@ -25,6 +24,7 @@ from console.model.experiment import (
     SteadyStateLimits,
     Step,
 )
+from console.model.fault_catalogue import FAULTS
 from console.model.quantity import parse_quantity
 from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 from console.model.text import find_nearest

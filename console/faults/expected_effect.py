@@ -8,11 +8,10 @@ from dataclasses import dataclass, replace
 
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
+from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.health_problems import SMALL_VOLUME_BYTES, find_reserve
 from console.model.quantity import format_size, parse_size
 from console.model.vocabulary import FaultWord
-
-from .fault_catalogue import MIN_FREE_MB
 
 OFFERED_SHARE = 0.25  # of the present use: a process does with less by batching
 MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period

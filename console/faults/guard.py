@@ -13,12 +13,12 @@ from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
 from console.model.component_health import Condition, evaluate_component, is_stranger
 from console.model.fault import Availability, Fault, Injection, Refusal
+from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.health_problems import describe_unlisted, list_unlisted
 from console.model.text import pluralize
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
 
-from .fault_catalogue import BACKGROUND_KINDS
 from .replica_shortage import ReplicaShortage
 
 MAX_DURATION_S = 600.0

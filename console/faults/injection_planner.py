@@ -11,6 +11,7 @@ from typing import Any
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import FAR_SIDE, Effect, Injection, InjectionRequest, Preview, Refusal, Target
+from console.model.fault_catalogue import FAULTS
 from console.model.measures import describe_load
 from console.model.own_load import LOAD_COMPONENT
 from console.model.platform import PlatformError
@@ -23,7 +24,6 @@ from console.tikv.names import HOTTEST_STORE
 
 from . import guard, revert_procedure
 from .expected_effect import predict_effect, read_use
-from .fault_catalogue import FAULTS
 from .guard import GuardInput
 from .kind import FaultKind, InjectionSpec, SettingsUndo, Undo
 from .lab_control import LabControl

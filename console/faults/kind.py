@@ -25,6 +25,11 @@ from .pd.admin import find_leader
 
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
+NOT_IN_SCRATCH = Availability(
+    False,
+    "it can destroy data, so it is offered only in a scratch lab, which the console has made for itself",
+    "chaos-console up --scratch",
+)
 _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
     FaultWord.ISOLATE_PD: (Role.PD,),
     FaultWord.ISOLATE_CLIENTS: (Role.LOAD, Role.TIDB),

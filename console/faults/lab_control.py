@@ -12,14 +12,14 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
 
-from .fault_catalogue import FAULTS
-from .kind import FaultKind
+from .kind import NOT_IN_SCRATCH, FaultKind
 from .lab import Lab
 from .load_generator import set_load
 from .own_load import OWN_LOAD_KINDS, find_own_load
@@ -62,6 +62,8 @@ class Preflights:
     async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:
             async with asyncio.timeout(PREFLIGHT_TIMEOUT_S):
+                if kind.spec.needs_scratch and await self._lab.find_scratch() is None:
+                    return NOT_IN_SCRATCH
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
             return Availability(False, f"{_FAILURE_PREFIX}: {error or 'the engine did not answer in time'}")

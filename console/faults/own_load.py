@@ -10,13 +10,13 @@ from typing import Any, ClassVar
 
 from console.model.component import Role
 from console.model.fault import Injection
+from console.model.fault_catalogue import FAULTS
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, is_load_run
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 
-from .fault_catalogue import FAULTS
 from .kind import Check, FaultKind, InjectionSpec, NoEffectError, TargetGoneError, Undo, find_lost_effect
 from .lab import Lab, read_loop_time
 from .platform import get_platform

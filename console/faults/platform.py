@@ -13,11 +13,11 @@ from functools import cache
 from typing import Any, Generic
 
 from console.model.exit_codes import ExitCode
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import DEFAULT_PLATFORM, OpenError, PlatformError, import_platform, list_platform_names
 from console.model.text import clean_line
 from console.settings import Settings
 
-from .fault_catalogue import FAULTS
 from .kind import FaultKind, LabT
 from .lab import Lab
 from .scratch.host import ScratchHost

@@ -12,11 +12,11 @@ from typing_extensions import TypedDict
 
 from console.model.component import Role
 from console.model.fault import Availability, Fault
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import Action, PlatformError, load_traits
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 
-from .fault_catalogue import FAULTS
 from .kind import (
     Check,
     FaultKind,

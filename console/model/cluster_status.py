@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum, auto
 
+from console.model.fault_catalogue import FAULTS
+
 from .client_stats import build_client_stats
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
@@ -16,11 +18,12 @@ from .component import SERVER_ROLES, Role
 from .component_health import evaluate_components, is_unable_to_lead
 from .component_status import (
     DEAD,
+    IMPAIRED,
     RECOVERING,
     STOPPING,
     UNSEEN,
     ComponentStatus,
-    get_status_under_fault,
+    build_down_status,
     read_component_status,
 )
 from .consistency import Verdict
@@ -34,6 +37,11 @@ from .view import View
 from .vocabulary import FaultWord
 
 _ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
+_STATUS_BY_DIAGNOSIS = {
+    **{kind: fault.status for kind, fault in FAULTS.items()},
+    FaultWord.CRASH: build_down_status("crashed"),
+    FaultWord.PLANNED: build_down_status("replaced"),
+}
 
 
 class Impact(IntEnum):
@@ -178,7 +186,7 @@ def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -
     fault = cause.diagnosis.fault
     if fault == FaultWord.QUORUM_LOSS:  # the further hypotheses name the fault of each component
         fault = next((each.fault for each in cause.diagnosis.hypotheses if each.component == name), fault)
-    component_status = get_status_under_fault(fault)
+    component_status = _STATUS_BY_DIAGNOSIS.get(fault, IMPAIRED)
     is_named = fault not in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS)
     if shown is not None and (not is_named or (shown is DEAD and not component_status.is_lost)):
         return shown

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, Flag, auto
 
 from .cluster import Cluster
 from .component_health import ComponentHealth, Condition
 from .health_problems import is_joining
-from .vocabulary import FaultWord
 
 
 class Links(Flag):
@@ -53,58 +51,23 @@ class ComponentStatus:
         return self.link_state if link in self.links else LinkState.WELL
 
 
-def _down(word: str) -> ComponentStatus:
+def build_down_status(word: str) -> ComponentStatus:
+    """Return the status of a component whose process does not answer on any link."""
     return ComponentStatus(word, links=Links.ALL, link_state=LinkState.UNUSED)
 
 
-DEAD = _down("dead")
-FROZEN = _down("frozen")
-SILENT = _down("silent")
+DEAD = build_down_status("dead")
+FROZEN = build_down_status("frozen")
+SILENT = build_down_status("silent")
 STOPPING = ComponentStatus("stopping")  # it was asked to end, and may still serve
 CUT_OFF = ComponentStatus("cut off", "entirely", Links.ALL, LinkState.CUT)
-IMPAIRED = ComponentStatus("impaired")  # also for every fault without a row below
+IMPAIRED = ComponentStatus("impaired")
 UNSEEN = ComponentStatus("no sign", "for now", is_sure=False)  # its signs have ended, and its fault has not
 RECOVERING = ComponentStatus("recovering", is_over=True)
 # These two are no problem, so they count like a cause that is over.
 JOINING = ComponentStatus("joining", is_over=True)
 LEAVING = ComponentStatus("leaving", is_over=True)
-_STATUS_BY_FAULT: Mapping[str, ComponentStatus] = {
-    FaultWord.KILL: DEAD,
-    FaultWord.CRASH: _down("crashed"),
-    FaultWord.CRASH_LOOP: _down("crash loop"),
-    FaultWord.STOP: _down("stopped"),
-    FaultWord.RESTART: _down("restarting"),
-    FaultWord.PLANNED: _down("replaced"),
-    FaultWord.PAUSE: FROZEN,
-    FaultWord.CLIENT_PAUSED: FROZEN,
-    FaultWord.PARTITION: CUT_OFF,
-    FaultWord.ISOLATE_PD: ComponentStatus("cut off", "from PD", Links.PD, LinkState.CUT),
-    FaultWord.ISOLATE_PEERS: ComponentStatus("cut off", "from peers", Links.PEERS, LinkState.CUT),
-    FaultWord.ONE_WAY: ComponentStatus("cut off", "one way", Links.PEERS, LinkState.CUT),
-    FaultWord.ISOLATE_CLIENTS: ComponentStatus("cut off", "from clients", Links.CLIENTS, LinkState.CUT),
-    FaultWord.DNS: ComponentStatus("no address", "in DNS", Links.CLIENTS, LinkState.CUT),
-    FaultWord.LOSS: ComponentStatus("lossy", "network", Links.ALL, LinkState.LOSSY),
-    FaultWord.FLAPPING: ComponentStatus("flapping", "network", Links.ALL, LinkState.LOSSY),
-    FaultWord.LATENCY: ComponentStatus("slow", "network", Links.ALL, LinkState.SLOW),
-    FaultWord.BANDWIDTH: ComponentStatus("throttled", "network", Links.ALL, LinkState.SLOW),
-    FaultWord.CPU: ComponentStatus("low on CPU"),
-    FaultWord.MEMORY: ComponentStatus("low on RAM"),
-    FaultWord.DISK_SLOW: ComponentStatus("slow disk"),
-    FaultWord.DISK_HANG: ComponentStatus("hung disk"),
-    FaultWord.DISK_FULL: ComponentStatus("disk full"),
-    FaultWord.LONG_ABSENCE: ComponentStatus("far behind"),
-    FaultWord.EVICTION: ComponentStatus("drained"),
-    FaultWord.STORE_LIMIT: ComponentStatus("limited"),
-    FaultWord.OVERLOAD: ComponentStatus("overloaded"),
-    FaultWord.HOT_KEYS: ComponentStatus("hot region"),
-    FaultWord.LEADER_TRANSFER: ComponentStatus("resigned"),
-}
 _STATUS_BY_STATE = {"exited": DEAD, "dead": DEAD, "removed": DEAD, "restarting": DEAD, "paused": FROZEN}
-
-
-def get_status_under_fault(fault: str) -> ComponentStatus:
-    """Return the status of a component with this diagnosis."""
-    return _STATUS_BY_FAULT.get(fault, IMPAIRED)
 
 
 def read_component_status(cluster: Cluster, health: ComponentHealth) -> ComponentStatus | None:

@@ -16,8 +16,6 @@ SIGNAL_BASE = 128  # a shell and a container runtime add it to the number of the
 CRASH_SIGNALS: Mapping[float | None, str] = MappingProxyType(
     {132: "SIGILL", 133: "SIGTRAP", 134: "SIGABRT", 135: "SIGBUS", 136: "SIGFPE", 139: "SIGSEGV", 159: "SIGSYS"}
 )
-# TiKV logs the first, and then panics with the second (docs/facts/tikv.md 3.5).
-_HUNG_DISK_WORDS = ("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability")
 
 
 class CrashLog(Struct, frozen=True):
@@ -31,11 +29,6 @@ class CrashLog(Struct, frozen=True):
     def summary(self) -> str:
         """The message with its place."""
         return f"{self.message} ({self.place})" if self.place else self.message
-
-    @property
-    def is_over_hung_disk(self) -> bool:
-        """Whether a store has ended itself on purpose, because its disk did not answer."""
-        return self.message.startswith(_HUNG_DISK_WORDS)
 
 
 class Shutdown(Struct, frozen=True):

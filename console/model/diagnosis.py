@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
-from .vocabulary import format_answer_word
+from console.model.correct_diagnosis import format_answer_word
 
 RULES_AUTHOR = "rules"
 LASTED_BLANK = "{lasted}"

@@ -9,13 +9,14 @@ from typing import Any, Final
 
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
-from .vocabulary import SAME_AS, FaultWord
+from .component_status import IMPAIRED, ComponentStatus
+from .vocabulary import FaultWord
 
 # This key of `undo` may hold a secret, so the journal drops it after the revert.
 UNTIL_REVERTED: Final = "until_reverted"
 FAR_SIDE: Final = "far_side"  # a key of `undo`
-# Every word that a diagnosis may use for a fault (docs/flight-record.md).
-DIAGNOSIS_WORDS: tuple[FaultWord, ...] = tuple(w for w in FaultWord if w not in SAME_AS)
+STORE_OR_PD = (Role.STORE, Role.PD)
+ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,16 @@ class Param:
 
 
 @dataclass(frozen=True, slots=True)
+class SameAs:
+    """A fault that looks like another one to every vantage point."""
+
+    word: FaultWord  # the correct diagnosis
+    because: str  # the reason
+    distinction: str  # how a human can distinguish them
+    unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
+
+
+@dataclass(frozen=True, slots=True)
 class Fault:
     """One fault of the catalogue, and its signature for an observer."""
 
@@ -55,7 +66,14 @@ class Fault:
     momentary: bool = False  # the fault ends with the call, so there is nothing to revert
     # It keeps PD's scheduling busy and harms no server, so it runs beneath other faults and counts as no target.
     is_background: bool = False
-    destroys_data: bool = False  # it is offered in a scratch lab alone, and its revert is a fresh lab
+    is_pd_wide: bool = False  # it is injected through one member, and affects PD as a whole
+    needs_scratch: bool = False  # it is offered in a scratch lab alone
+    destroys_data: bool = False  # its revert is a fresh lab
+    ends_process: bool = False  # so an end of its target without a crash log is no crash
+    expected_crashes: tuple[str, ...] = ()  # parts of the messages with which a sound target ends itself under it
+    status: ComponentStatus = IMPAIRED  # that the map shows of a component with this diagnosis
+    same_as: SameAs | None = None  # if it has none, the fault has a signature in `diagnose/signatures`
+    also_diagnosed_as: FaultWord | None = None  # a word that is correct beside its own
     mechanism: str = ""  # how a platform causes it
 
     @property

@@ -6,7 +6,6 @@ Records, reports and stored rows hold the values of these enums. To add one, see
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from types import MappingProxyType
 
@@ -161,7 +160,7 @@ class FaultWord(StrEnum):
     RANDOM_MERGE = "random-merge"
     DISK_HANG = "disk-hang"
     LONG_ABSENCE = "long-absence"
-    # These can be injected, but no diagnosis uses them: SAME_AS names the word that a correct diagnosis uses instead.
+    # These can be injected, but no diagnosis uses them: `same_as` in their row names the word that it uses instead.
     CORRUPT = "corrupt"
     DUPLICATE = "duplicate"
     REORDER = "reorder"
@@ -178,124 +177,6 @@ class FaultWord(StrEnum):
     SCALE_OUT = "scale-out"
 
 
-@dataclass(frozen=True, slots=True)
-class SameAs:
-    """A fault that looks like another one to every vantage point."""
-
-    word: FaultWord  # the correct diagnosis
-    because: str  # the reason
-    distinction: str  # how a human can distinguish them
-    unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
-
-
-SAME_AS: Mapping[str, SameAs] = MappingProxyType(
-    {
-        FaultWord.CORRUPT: SameAs(
-            FaultWord.LOSS,
-            "TCP drops packets with a wrong checksum and sends them again, so a corrupt packet looks like a lost one",
-            "interface error counters rise, and InCsumErrors in /proc/net/snmp of the components it talks to",
-        ),
-        FaultWord.DUPLICATE: SameAs(
-            FaultWord.LOSS,
-            "the second copy is dropped; at most some unnecessary retransmissions are visible",
-            "retransmissions continue, and TCPDSACKRecv in /proc/net/netstat rises",
-            unseen=True,
-        ),
-        FaultWord.REORDER: SameAs(
-            FaultWord.LATENCY,
-            "a packet can only overtake delayed ones, so most packets have the same delay and none is lost",
-            "TCPSACKReorder in /proc/net/netstat rises",
-        ),
-        FaultWord.CPU_STRESS: SameAs(
-            FaultWord.CPU,
-            "its work waits for a core, as under a CPU quota; while the host has idle cores there is no effect",
-            "no CPU quota is set, and its container runs a process that does not belong to the component",
-            unseen=True,
-        ),
-        FaultWord.ROLLING_RESTART: SameAs(
-            FaultWord.RESTART,
-            "each restart is an incident of its own, which names the restarts before it",
-            "other components of the same role restart in turn",
-        ),
-        FaultWord.MISSING_LABEL: SameAs(
-            FaultWord.PLACEMENT_CONFLICT,
-            "PD uses the other labels; only a placement rule that needs the label finds no store for a replica",
-            "the store's labels in PD's list of stores are not those it was started with",
-            unseen=True,
-        ),
-        FaultWord.DUPLICATE_STORE: SameAs(
-            FaultWord.CRASH_LOOP,
-            "PD rejects it at once and its process exits, like any store that cannot start; the first one is healthy",
-            'its last line says "duplicated store address"',
-            unseen=True,
-        ),
-        FaultWord.CORRUPT_RECORD: SameAs(
-            FaultWord.DISK_SLOW,
-            "only its writer knows the correct content of a record; a damaged record points to the disk of its store",
-            "the record does not match the checksum that its writer stored",
-            unseen=True,
-        ),
-        FaultWord.LYING_DISK: SameAs(
-            FaultWord.KILL,
-            "the store dies and starts again; what it has forgotten shows only to a client that knows what it wrote",
-            "the consistency check finds lost writes, or the store panics over a commit index beyond its log",
-        ),
-        FaultWord.SNAPSHOTS_FULL: SameAs(
-            FaultWord.CRASH,
-            "nothing shows until a replica needs a snapshot; the store that fails to make one panics",
-            'its log says "No space left on device", although PD reports free space',
-            unseen=True,
-        ),
-        FaultWord.DAMAGED_FILE: SameAs(
-            FaultWord.CRASH,
-            "the store ends itself when it reads the damage, or finds its log shorter than its data",
-            "its log names a checksum or a corruption before its last words",
-        ),
-        FaultWord.CLOCK_SKEW: SameAs(
-            FaultWord.ISOLATE_PD,
-            "a PD leader whose clock jumps ahead takes every heartbeat for late, until the next ones",
-            "the Date header of its answers differs from that of the other components",
-            unseen=True,
-        ),
-        FaultWord.SCALE_OUT: SameAs(
-            FaultWord.PLANNED,
-            "a store that joins or leaves in order is no trouble, so it gets a word on the map and opens no incident",
-            "PD lists one store more, and later calls it Offline while its replicas move away",
-            unseen=True,
-        ),
-        FaultWord.CUT_BETWEEN: SameAs(
-            FaultWord.ISOLATE_PEERS,
-            "both sides report a lost peer, and every region keeps its majority by a third store that reaches both",
-            "only the two sides count failed Raft messages, each to the other (tikv_server_report_failure_msg_total)",
-            unseen=True,
-        ),
-    }
-)
-
-
-# A fault with a word of its own for which another word is also correct: a connection needs both directions, so a store
-# that does not receive from its peers cannot talk to them either.
-# A store whose disk hangs ends itself, and a long absence is a kill until its store returns.
-ALSO_CORRECT: Mapping[str, FaultWord] = MappingProxyType(
-    {
-        FaultWord.ONE_WAY: FaultWord.ISOLATE_PEERS,
-        FaultWord.DISK_HANG: FaultWord.CRASH,
-        FaultWord.LONG_ABSENCE: FaultWord.KILL,
-    }
-)
-
-
-def find_answer_word(injected: str) -> str:
-    """Return the word of a correct diagnosis for an injected fault; an unknown word is returned as it is."""
-    same = SAME_AS.get(injected)
-    return same.word.value if same is not None else injected
-
-
-def is_correct_diagnosis(diagnosed: str, injected: str) -> bool:
-    """Return whether a diagnosis names the injected fault, by its own word or by an equivalent one."""
-    return diagnosed in (injected, find_answer_word(injected), ALSO_CORRECT.get(injected, injected))
-
-
 # PD's schedulers for tests, by the fault that adds each: its name, and the symptom that it is.
 SHUFFLE_SCHEDULERS: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
     {
@@ -304,26 +185,3 @@ SHUFFLE_SCHEDULERS: Mapping[FaultWord, tuple[str, Symptom]] = MappingProxyType(
         FaultWord.RANDOM_MERGE: ("random-merge-scheduler", Symptom.REGIONS_MERGED),
     }
 )
-# Faults that are injected through one member and affect PD as a whole.
-PD_WIDE_FAULTS = frozenset((FaultWord.SCHEDULING_STOPPED, FaultWord.PLACEMENT_CONFLICT, *SHUFFLE_SCHEDULERS))
-
-
-def is_usually_invisible(injected: str) -> bool:
-    """Return whether an injected fault usually has no visible effect, so that no diagnosis is correct too."""
-    return injected in SAME_AS and SAME_AS[injected].unseen
-
-
-LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # their target is the client, and any store may show them
-
-
-def list_valid_components(injected: str, component: str) -> set[str]:
-    """Return the components that a diagnosis may name for a fault injected into `component` (joined by commas)."""
-    components = set(component.split(","))
-    if injected in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS):
-        components.add("pd")
-    return components
-
-
-def format_answer_word(injected: str) -> str:
-    """Return ` (shows as loss)`, a suffix for a kind that no diagnosis uses; empty for other kinds."""
-    return f" (shows as {SAME_AS[injected].word})" if injected in SAME_AS else ""

@@ -11,12 +11,13 @@ from console.diagnose.signatures import load_signatures
 from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
+from console.model.correct_diagnosis import find_answer_word, is_correct_diagnosis
 from console.model.diagnosis import DiagnosisRun
 from console.model.fault import HIDDEN_NAME, HIDDEN_TITLE, Injection, group_by_request
 from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
-from console.model.vocabulary import FaultWord, Symptom, find_answer_word, is_correct_diagnosis
+from console.model.vocabulary import FaultWord, Symptom
 
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_diagnosed_incident, list_affected_components
 

@@ -13,9 +13,9 @@ from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, buil
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.narrative import compare_diagnoses
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
-from console.faults.fault_catalogue import FAULTS
 from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Ambiguity
+from console.model.fault_catalogue import FAULTS
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.settings import DiagnoseSettings

@@ -6,11 +6,12 @@ import random
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.component import Role
+from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
+from console.model.fault_catalogue import FAULTS, PD_WIDE_FAULTS
 from console.model.view import FaultEntry, View
-from console.model.vocabulary import PD_WIDE_FAULTS, FaultWord, is_usually_invisible
+from console.model.vocabulary import FaultWord
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"

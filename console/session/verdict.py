@@ -5,18 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from console.diagnose.pipeline import DiagnosedIncident
+from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible, list_valid_components
 from console.model.diagnosis import Diagnosis, DiagnosisScore
 from console.model.fault import Injection, Revert
+from console.model.fault_catalogue import LOAD_FAULTS, PD_WIDE_FAULTS
 from console.model.incident import Finding, Incident
 from console.model.ticket import identify_cause
-from console.model.vocabulary import (
-    LOAD_FAULTS,
-    PD_WIDE_FAULTS,
-    FaultWord,
-    is_correct_diagnosis,
-    is_usually_invisible,
-    list_valid_components,
-)
+from console.model.vocabulary import FaultWord
 from console.storage import StorageError, tickets
 from console.storage.leases import CONSOLE_LEASE, find_holder
 

@@ -8,8 +8,8 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.ticket import WHOLE_CLUSTER, Ticket
-from console.model.vocabulary import LOAD_FAULTS
 
 from . import tickets
 from .database import Database

@@ -7,20 +7,11 @@ from collections.abc import Iterable, Iterator
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
 from console.model.crash import SILENT_END, Crash, CrashLog
+from console.model.fault_catalogue import FAULTS
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
 
 from .names import find_role
-
-ENDING_FAULTS = (
-    *(FaultWord.KILL, FaultWord.STOP, FaultWord.RESTART, FaultWord.LONG_ABSENCE),
-    *(FaultWord.CRASH_LOOP, FaultWord.ROLLING_RESTART, FaultWord.MEMORY),
-)
-DESTRUCTIVE_FAULTS = (
-    FaultWord.LYING_DISK,
-    FaultWord.SNAPSHOTS_FULL,
-    FaultWord.DAMAGED_FILE,
-)  # a fresh lab reverts them
 
 
 def is_silent_end(finding: Finding) -> bool:
@@ -46,7 +37,7 @@ def list_possible_crashes(cluster: Cluster, incidents: Iterable[Incident]) -> li
 
 def is_ending_fault(kind: str) -> bool:
     """Return whether a kind of fault ends processes."""
-    return kind in (*ENDING_FAULTS, *DESTRUCTIVE_FAULTS)
+    return kind in FAULTS and (FAULTS[kind].ends_process or FAULTS[kind].destroys_data)
 
 
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from console.cli import completion
 from console.demo.script import load_scripts
 from console.extras.drills.drill import load_drills
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 from console.session import game_master
 from console.sim.scenarios import load_scenarios
 from tests.marks import parametrize_first_quick

@@ -14,8 +14,8 @@ from console.consistency.config import CONCLUDE_LINE, build_config
 from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
-from console.faults.fault_catalogue import FAULTS
 from console.model.consistency import CheckPhase, CheckState, Verdict
+from console.model.fault_catalogue import FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord

@@ -21,7 +21,6 @@ from console.demo.tape.virtual_session import (
 )
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
-from console.faults.fault_catalogue import FAULTS
 from console.model.consistency import (
     MIN_TESTED_OPERATIONS,
     CheckPhase,
@@ -31,6 +30,7 @@ from console.model.consistency import (
     Verdict,
 )
 from console.model.fault import InjectionRequest, Refusal
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.session.live import Session
 from console.settings import Settings

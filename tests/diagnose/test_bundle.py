@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from console.diagnose.llm.bundle import BaselineHistory, build_bundle
 from console.diagnose.llm.prompt import build_answer_schema, build_system_prompt
-from console.faults.fault_catalogue import FAULTS
 from console.model.cluster import Cluster, Instance, InstanceStats, Probe, SourceHealth, Store
 from console.model.component import Role
-from console.model.fault import DIAGNOSIS_WORDS
+from console.model.fault_catalogue import DIAGNOSIS_WORDS, FAULTS
 from console.model.incident import Incident
 from console.model.observation import Reach
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.vocabulary import FaultWord, is_correct_diagnosis
+from console.model.correct_diagnosis import is_correct_diagnosis
+from console.model.vocabulary import FaultWord
 from console.sim.evaluate.flight import WARMUP_S
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME

@@ -19,10 +19,10 @@ from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, b
 from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, Message, Narrative
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import build_system_prompt, build_user_text
-from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
+from console.model.fault_catalogue import FAULTS
 from tests.marks import parametrize_first_quick
 from tests.model.secret_shapes import PASSWORD_TEXTS
 

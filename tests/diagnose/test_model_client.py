@@ -15,8 +15,8 @@ from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError,
 from console.diagnose.llm.model_client import ModelClient, ModelSettings, estimate_cost
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.extras.advisor.advisor import calculate_price
-from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Advice, DiagnosisStatus
+from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
 from console.session.diagnoser import Diagnoser, save_prompt
 from tests.detect.builders import REFUSED_ANSWER, Stream, build_event

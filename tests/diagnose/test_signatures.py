@@ -9,7 +9,7 @@ from console.detect.symptoms import Signal
 from console.diagnose.evidence import Evidence
 from console.diagnose.rules import rank_signatures
 from console.diagnose.signatures import CLUE_WORDS, load_signatures, load_tables, parse_signature
-from console.model.fault import DIAGNOSIS_WORDS
+from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.vocabulary import FaultWord
 from console.tikv.names import guess_role
 

@@ -11,7 +11,7 @@ import pytest
 
 from console.diagnose.llm.message import Chunk, DiagnosisAnswer, TokenUsage, ToolCall
 from console.diagnose.llm.prompt import PD_PATHS
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.observe.instance_facts import InstanceFacts

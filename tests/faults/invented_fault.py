@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.cli.common import wait_until_observed
+from console.model.correct_diagnosis import find_answer_word
 from console.model.fault import InjectionRequest, Outcome
-from console.model.vocabulary import find_answer_word
 
 from .bed import DEADLINE_S, Bed
 from .fixtures import Sessions

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from console.faults.expected_effect import TargetUse, predict_effect
-from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_wrong_parameter
+from console.model.fault_catalogue import FAULTS
 
 GIB = 1 << 30
 IDLE = TargetUse("tikv1", 8.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)

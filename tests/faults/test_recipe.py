@@ -30,11 +30,10 @@ def insert_before(path: Path, anchor: str, code: str) -> None:
 @pytest.mark.thorough
 def test_the_fault_of_the_manual_is_injected_diagnosed_and_reverted(tmp_path: Path) -> None:
     """An enum cannot grow at run time, so the code goes into a copy of the source, where `invented_fault.py` runs."""
-    word, same_as, row, kind_class, listed_kind, reason = read_snippets()
+    word, row, kind_class, listed_kind, reason = read_snippets()
     source = copy_source(tmp_path)
     insert_before(source / "model/vocabulary.py", 'PAUSE = "pause"', word)
-    insert_before(source / "model/vocabulary.py", "FaultWord.CORRUPT: SameAs(", same_as)
-    insert_before(source / "faults/fault_catalogue.py", "Fault(", row)
+    insert_before(source / "model/fault_catalogue/process.py", "Fault(", row)
     insert_before(source / "platforms/docker/platform.py", "KINDS:", kind_class)
     insert_before(source / "platforms/docker/platform.py", "*build_process_kinds(", listed_kind)
     insert_before(source / "platforms/kubernetes/platform.py", "FaultWord.PAUSE:", reason)

@@ -20,6 +20,7 @@ from console.model.cluster import Cluster
 from console.model.crash import Crash, CrashLog
 from console.model.experiment import Status
 from console.model.fault import InjectionRequest, InjectionState, Outcome, Refusal
+from console.model.fault_catalogue import FAULTS
 from console.platforms.docker.faults.scale_out import remove_helper
 from console.session.live import Session
 from console.sim.physics.pd.stores import StoreMeta, StoreState
@@ -73,7 +74,7 @@ def list_named(session: Session) -> list[tuple[str, str]]:
 )
 def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, log: str, is_finding: bool) -> None:
     crash = Crash(component, t, read_words(log))
-    hang = OrderedEnd("tikv1", 10, 100, is_over_disk=True)
+    hang = OrderedEnd("tikv1", 10, 100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
     found = list_crashes(Cluster(crashes=(crash,)), (), 0, [hang], allows_kills=False)
     assert found == ((crash,) if is_finding else ())
 
@@ -241,7 +242,7 @@ def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
             assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
             run = await run_experiment(session, experiment, tmp_path, session.resources.actor.db, lambda *_: None)
-            assert [crash.words.is_over_hung_disk for crash in session.view().cluster.crashes] == [True]
+            assert [crash.words.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
         assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
 
     run_in_virtual_time(play())

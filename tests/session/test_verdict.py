@@ -9,10 +9,11 @@ import pytest
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident
+from console.model.correct_diagnosis import find_answer_word
 from console.model.diagnosis import Diagnosis
 from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
-from console.model.vocabulary import Symptom, find_answer_word
+from console.model.vocabulary import Symptom
 from console.session.verdict import score_diagnosis, score_injection
 from tests.faults.fixtures import KINDS
 

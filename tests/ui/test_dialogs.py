@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.changed_copy import replace
 from console.model.component import Role
 from console.model.fault import Refusal
+from console.model.fault_catalogue import FAULTS
 from console.ui.overlays.command import CommandPrompt
 from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject, list_targets
 from console.ui.overlays.preview import PreviewForm, choose_step

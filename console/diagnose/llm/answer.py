@@ -7,7 +7,7 @@ import msgspec
 from console.diagnose.commands import fill_commands
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
-from console.model.fault import DIAGNOSIS_WORDS
+from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.platform import load_traits
 from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord

@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from console.model.diagnosis import SEVERITIES
-from console.model.fault import DIAGNOSIS_WORDS, Fault
+from console.model.fault import Fault
+from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.vocabulary import FaultWord
 
 from .bundle import COMPONENT_GROUPS, Bundle

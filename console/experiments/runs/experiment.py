@@ -27,7 +27,6 @@ from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
 from console.experiments.validation import add_lab
 from console.faults.canary_access import LabCanaryAccess
-from console.faults.fault_catalogue import FAULTS
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab
 from console.faults.pd.admin import expect_cluster
@@ -40,6 +39,7 @@ from console.model.crash import Crash
 from console.model.data_folder import make_private_folder
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
+from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.platform import PlatformError
 from console.model.session_events import RunEnded

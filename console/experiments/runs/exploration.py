@@ -20,7 +20,6 @@ from console.experiments.run_state import RunState
 from console.experiments.schedule_file import BASELINE_S, REST_S, build_file, describe_schedule
 from console.experiments.shrinking import shrink
 from console.experiments.validation import check_experiment
-from console.faults.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.faults.guard import describe_disarmed
 from console.model.campaign import Budget, CampaignSpending
 from console.model.component import Role
@@ -28,6 +27,7 @@ from console.model.consistency import CHECKED_COMPONENT, Verdict
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Run
 from console.model.fault import InjectionRequest, Refusal
+from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.session.live import Session

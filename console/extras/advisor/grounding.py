@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Proposal
+from console.model.fault_catalogue import FAULTS
 from console.model.text import clean_line
 from console.model.view import View
 from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector

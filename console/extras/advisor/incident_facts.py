@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
-from console.faults.fault_catalogue import FAULTS
 from console.model.diagnosis import Diagnosis, Proposal
+from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.session_api import UnavailableError
 from console.model.text import format_utc_minute

@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from console.boundary import caps, text_file, toml_text
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 from console.model.text import pluralize
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 
 from console.boundary.shapes import read_list
-from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY
 from console.model.component import Role
+from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.quantity import parse_quantity
 from console.model.vocabulary import FaultWord
 

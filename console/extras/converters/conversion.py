@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from console.experiments.validation import EXTENSION_NAME, build_action
-from console.faults.fault_catalogue import FAULTS
 from console.model.experiment import MAX_DURATION_S
+from console.model.fault_catalogue import FAULTS
 from console.model.text import clean_line, pluralize
 from console.model.vocabulary import FaultWord
 

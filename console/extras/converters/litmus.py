@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
-from console.faults.fault_catalogue import STOP_GRACE_S
+from console.model.fault_catalogue.process import STOP_GRACE_S
 from console.model.vocabulary import FaultWord
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault

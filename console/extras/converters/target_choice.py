@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.component import Role
+from console.model.fault_catalogue import FAULTS
 from console.tikv import names
 
 from .foreign_fields import BY_ROLE, ForeignFields

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 
 from console.model.cluster_level import is_console_delayed, is_load_stalled
 from console.model.component_health import list_failing
+from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
 from console.model.measures import MEASURES_BY_NAME, measure_baseline_ops
 from console.model.text import clean_line, find_nearest
 from console.model.view import View
-from console.model.vocabulary import FaultWord, is_correct_diagnosis
+from console.model.vocabulary import FaultWord
 from console.storage.drill_attempts import PASSING_POINTS
 
 from .drill import NO_FAULT, Drill, DrillTask

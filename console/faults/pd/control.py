@@ -6,7 +6,6 @@ from typing import Any, ClassVar
 
 from typing_extensions import TypedDict
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -20,6 +19,7 @@ from console.faults.kind import (
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
 from console.observe.instance_facts import InstanceFacts

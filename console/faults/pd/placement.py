@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -22,6 +21,7 @@ from console.faults.kind import (
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts

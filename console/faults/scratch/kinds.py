@@ -10,13 +10,14 @@ from shlex import quote
 from typing import Any, ClassVar
 
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.text import join_words
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 
-from ..fault_catalogue import FAULTS
 from ..kind import (
+    NOT_IN_SCRATCH,
     Check,
     FaultKind,
     InjectionSpec,
@@ -32,8 +33,6 @@ from .evidence import get_evidence_folder, save_evidence
 from .lifecycle import READY_TIMEOUT_S, build_lab, get_host
 from .record import ScratchRecord, lock_lab, read_record
 
-NEEDS_SCRATCH = "it destroys data, so it is offered only in a scratch lab, which the console has made for itself"
-SCRATCH_REMEDY = "chaos-console up --scratch"
 DAMAGE_BYTES = 64
 DAMAGE_OFFSET = 4096  # behind the header of a file, and before the end of what a young store has written
 # Each script runs in the data folder of a store. It leaves what it has done in `$note`, beside that folder.
@@ -76,15 +75,10 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         """Carry the fault out. Raises PlatformError, OSError."""
 
-    async def check_availability(self, lab: Lab) -> Availability:
-        if await lab.find_scratch() is None:
-            return Availability(False, NEEDS_SCRATCH, SCRATCH_REMEDY)
-        return Availability(True)
-
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         record = await lab.find_scratch()
         if record is None:
-            raise PlatformError(NEEDS_SCRATCH)
+            raise PlatformError(NOT_IN_SCRATCH.reason)
         if not record.is_ready or record.is_ending:
             raise PlatformError("the scratch lab is being made or removed")
         if not get_host(record).has_made(record, target):
@@ -183,7 +177,9 @@ class FullSnapshots(DestructiveFault):
 
     async def check_availability(self, lab: Lab) -> Availability:
         record = await lab.find_scratch()
-        return await (get_host(record).check_full_folder() if record else super().check_availability(lab))
+        if record is None:
+            return NOT_IN_SCRATCH
+        return await get_host(record).check_full_folder()
 
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:
         await finish_despite_cancel(self._replace_folder(lab, undo))

@@ -8,15 +8,15 @@ from typing import Any
 
 from console.boundary.shapes import read_mapping
 from console.faults.cluster_choice import build_choice_error, list_clusters
-from console.faults.kind import FaultKind, InjectionSpec
+from console.faults.kind import NOT_IN_SCRATCH, FaultKind, InjectionSpec
 from console.faults.lab import Lab
 from console.faults.own_load import NEEDS_OWN_LOAD
 from console.faults.pd.control import CONTROL_PLANE_KINDS, Eviction, StoreUndo
 from console.faults.pd.placement import PLACEMENT_KINDS, LabelUndo, MissingLabel
 from console.faults.platform import DoctorCheck, LabSelector, Orphan, Platform, Sweep
-from console.faults.scratch.kinds import DESTRUCTIVE_KINDS, NEEDS_SCRATCH
 from console.model.component import VOTING_ROLES, Role
 from console.model.exit_codes import ExitCode
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import KUBE_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
@@ -56,6 +56,7 @@ class PodMissingLabel(MissingLabel):
 _OWN_CONTAINER = "it needs a container of the console's own, and the console asks for no right to create pods"
 _LIMITS = "Chaos Mesh changes no limits of a container"
 
+_NO_SCRATCH = f"{NOT_IN_SCRATCH.reason}; it makes none on Kubernetes"
 MISSING_KINDS: Mapping[str, str] = {
     FaultWord.PAUSE: "Chaos Mesh cannot freeze a process; the nearest fault is partition",
     FaultWord.CRASH_LOOP: "the kubelet decides when a process starts again; the nearest fault is kill",
@@ -67,7 +68,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CLIENT_PAUSED: NEEDS_OWN_LOAD,
     FaultWord.DUPLICATE_STORE: _OWN_CONTAINER,
     FaultWord.CORRUPT_RECORD: _OWN_CONTAINER,
-    **{kind.spec.kind: f"{NEEDS_SCRATCH}; it makes none on Kubernetes" for kind in DESTRUCTIVE_KINDS},
+    **{kind: _NO_SCRATCH for kind, fault in FAULTS.items() if fault.needs_scratch},
     FaultWord.SCALE_OUT: "Chaos Mesh adds no pod, and the number of stores is TiDB Operator's to change",
     FaultWord.QUORUM_LOSS: "TiDB Operator replaces PD members, with their data, that stay ill",
     FaultWord.ROLLING_RESTART: "the console does not do it to pods; use restart on one after another",

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import ClassVar
 
 from console.faults.disk_hang import HangUndo, describe_self_end, has_ended_itself, plan_self_end
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import InjectionSpec
 from console.faults.process import ReturnPlan
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts

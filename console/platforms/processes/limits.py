@@ -7,9 +7,9 @@ import shlex
 from shlex import quote
 from typing import ClassVar, NamedTuple, NotRequired
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import InjectionSpec, require_instance
 from console.faults.process import ReturnPlan
+from console.model.fault_catalogue import FAULTS
 from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord

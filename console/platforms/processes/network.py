@@ -14,8 +14,8 @@ from importlib import resources
 from shlex import quote
 from typing import NamedTuple, NotRequired, TypedDict
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import InjectionSpec, list_cut_off
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PLATFORM_PACKAGE, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts

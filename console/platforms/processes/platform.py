@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from console.faults import process
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import FaultKind, InjectionSpec
 from console.faults.lab import Lab, build_tls
 from console.faults.own_load import NEEDS_OWN_LOAD
@@ -19,6 +18,7 @@ from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import LOCAL_SCHEME, TIUP_SCHEME, OpenError, PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts

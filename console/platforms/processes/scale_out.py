@@ -11,11 +11,11 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, plan_join
 from console.faults.scratch.record import choose_ports
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.model.vocabulary import FaultWord

@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from console.faults.fault_catalogue import FAULTS
 from console.model.fault import FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
+from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
 from console.model.text import clean_line
 from console.observe.record_truth import RecordedInjection, list_injections

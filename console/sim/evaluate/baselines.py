@@ -10,7 +10,7 @@ from statistics import median
 from typing import Protocol
 
 from console.model.cluster import Cluster
-from console.model.fault import DIAGNOSIS_WORDS
+from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.observation import HttpAnswer, Observation, Reach
 from console.model.vocabulary import FaultWord
 

@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, text_file, toml_text
-from console.model.vocabulary import FaultWord, is_correct_diagnosis, is_usually_invisible
+from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
+from console.model.vocabulary import FaultWord
 from console.observe.record_truth import RecordedInjection
 
 from .eval_report import format_left_out

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from statistics import median
 
 from console.diagnose.rules import Platt, calculate_log_odds
+from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.incident import Vantage
-from console.model.vocabulary import is_correct_diagnosis, is_usually_invisible
 
 from .figures import (
     BaselineFigures,

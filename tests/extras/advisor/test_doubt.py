@@ -6,7 +6,7 @@ from console.extras.advisor.prompts import translate_question
 from console.extras.advisor.rule_answer import NO_ANSWER
 from console.extras.advisor.topic_choice import UNDECIDED_NOTICE, UNDECIDED_TOPIC, choose_topic
 from console.extras.advisor.wording import parse_question
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 
 from .grounds import ask_advisor
 

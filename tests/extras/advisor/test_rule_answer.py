@@ -12,10 +12,10 @@ import pytest
 from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.extras.advisor.service import build_offline_advisor
-from console.faults.fault_catalogue import FAULTS
 from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
+from console.model.fault_catalogue import FAULTS
 from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.ticket import Ticket
 from console.model.view import View

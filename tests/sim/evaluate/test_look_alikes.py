@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.vocabulary import SAME_AS, FaultWord
+from console.model.fault_catalogue import SAME_AS
+from console.model.vocabulary import FaultWord
 from console.sim.evaluate.eval_case import EvalCase
 from console.sim.evaluate.flight import FlightResult, run_flight
 from console.sim.evaluate.score import score_flight

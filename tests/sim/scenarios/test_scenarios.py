@@ -9,7 +9,7 @@ import pytest
 from console.cli.main import run
 from console.diagnose.signatures import load_signatures
 from console.extras.assessment.trial import CHECKED_APART
-from console.faults.fault_catalogue import FAULTS
+from console.model.fault_catalogue import FAULTS
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import SCENARIO_FOLDER, VANTAGE_NAMES, read_scenario

@@ -10,9 +10,9 @@ import asyncio
 from typing import Any, ClassVar
 
 from console.faults.canary_access import LabCanaryAccess
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, NoEffectError, build_undo
 from console.faults.pd import admin as pd_admin
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

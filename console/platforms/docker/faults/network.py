@@ -6,7 +6,6 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, TypedDict
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -18,6 +17,7 @@ from console.faults.kind import (
     find_lost_effect,
     require_instance,
 )
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError

@@ -6,8 +6,8 @@ import math
 from collections.abc import Sequence
 from typing import ClassVar
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, find_lost_effect
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

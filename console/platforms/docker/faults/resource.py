@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, ClassVar, NotRequired, TypeVar
 
-from console.faults.fault_catalogue import FAULTS, MIN_FREE_MB
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -21,6 +20,8 @@ from console.faults.kind import (
     require_instance,
 )
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
+from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

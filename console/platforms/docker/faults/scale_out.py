@@ -10,10 +10,10 @@ from functools import partial
 from typing import Any, NotRequired, cast
 
 from console.boundary.shapes import read_list, read_mapping
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, StoreIdentity, has_label, plan_join, take_out_store
 from console.model.component import Role
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError

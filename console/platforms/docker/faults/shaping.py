@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -18,6 +17,7 @@ from console.faults.kind import (
 )
 from console.model.cluster import Cluster
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError

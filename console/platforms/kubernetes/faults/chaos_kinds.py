@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Any, ClassVar, NotRequired
 
 from console.boundary.shapes import read_list, read_mapping
-from console.faults.fault_catalogue import DISK_RATE_TIMES_DELAY, FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -22,6 +21,8 @@ from console.faults.kind import (
 )
 from console.model.component import Role
 from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
+from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts

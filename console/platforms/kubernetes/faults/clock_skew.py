@@ -12,9 +12,9 @@ from collections.abc import AsyncIterator, Mapping
 from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
+from console.model.fault_catalogue import FAULTS
 from console.model.observation import PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord

@@ -8,7 +8,6 @@ import time
 from dataclasses import replace
 from typing import ClassVar
 
-from console.faults.fault_catalogue import FAULTS
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -20,6 +19,7 @@ from console.faults.kind import (
     check_running,
     finish_despite_cancel,
 )
+from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 

@@ -1,0 +1,37 @@
+"""Which diagnosis is correct for an injected fault."""
+
+from __future__ import annotations
+
+from .fault_catalogue import FAULTS, PD_WIDE_FAULTS, SAME_AS
+from .vocabulary import FaultWord
+
+
+def find_answer_word(injected: str) -> str:
+    """Return the word of a correct diagnosis for an injected fault; an unknown word is returned as it is."""
+    same = SAME_AS.get(injected)
+    return same.word.value if same is not None else injected
+
+
+def is_correct_diagnosis(diagnosed: str, injected: str) -> bool:
+    """Return whether a diagnosis names the injected fault, by its own word or by an equivalent one."""
+    if injected in FAULTS and diagnosed == FAULTS[injected].also_diagnosed_as:
+        return True
+    return diagnosed in (injected, find_answer_word(injected))
+
+
+def is_usually_invisible(injected: str) -> bool:
+    """Return whether an injected fault usually has no visible effect, so that no diagnosis is correct too."""
+    return injected in SAME_AS and SAME_AS[injected].unseen
+
+
+def list_valid_components(injected: str, component: str) -> set[str]:
+    """Return the components that a diagnosis may name for a fault injected into `component` (joined by commas)."""
+    components = set(component.split(","))
+    if injected in (*PD_WIDE_FAULTS, FaultWord.QUORUM_LOSS):
+        components.add("pd")
+    return components
+
+
+def format_answer_word(injected: str) -> str:
+    """Return ` (shows as loss)`, a suffix for a kind that no diagnosis uses; empty for other kinds."""
+    return f" (shows as {SAME_AS[injected].word})" if injected in SAME_AS else ""

@@ -1,0 +1,33 @@
+"""The catalogue of faults: one row says all that the console knows of a kind, on every platform.
+
+A platform adds how the fault is done there.
+"""
+
+from __future__ import annotations
+
+from console.model.fault import Fault
+from console.model.vocabulary import FaultWord
+
+from .control_plane import CONTROL_PLANE_FAULTS
+from .data import DATA_FAULTS
+from .network import NETWORK_FAULTS
+from .process import COMPOSITE_FAULTS, PROCESS_FAULTS
+from .resource import RESOURCE_FAULTS
+from .workload import WORKLOAD_FAULTS
+
+_FAMILIES = (
+    PROCESS_FAULTS,
+    NETWORK_FAULTS,
+    RESOURCE_FAULTS,
+    CONTROL_PLANE_FAULTS,
+    WORKLOAD_FAULTS,
+    DATA_FAULTS,
+    COMPOSITE_FAULTS,
+)
+FAULTS: dict[str, Fault] = {fault.kind: fault for family in _FAMILIES for fault in family}
+BACKGROUND_KINDS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_background)
+PD_WIDE_FAULTS = frozenset(kind for kind, fault in FAULTS.items() if fault.is_pd_wide)
+LOAD_FAULTS = (FaultWord.OVERLOAD, FaultWord.HOT_KEYS)  # their target is the client, and any store may show them
+SAME_AS = {kind: fault.same_as for kind, fault in FAULTS.items() if fault.same_as is not None}
+# Every word that a diagnosis may use for a fault (docs/flight-record.md).
+DIAGNOSIS_WORDS = tuple(word for word in FaultWord if word not in SAME_AS)
