@@ -20,12 +20,12 @@ from .engine import Engine, EngineError, find_endpoints
 from .engine.project import ComposeProject
 from .faults import drift, orphans
 from .faults.data import DATA_KINDS
-from .faults.disk_hang import DiskHang
 from .faults.network import Partition
 from .faults.overload import WORKLOAD_KINDS
 from .faults.resource import RESOURCE_KINDS
 from .faults.scale_out import ContainerScaleOut
 from .faults.shaping import SHAPING_KINDS
+from .faults.syncs import SYNC_KINDS
 from .lab import DockerLab
 from .scratch_host import DockerScratchHost
 
@@ -51,7 +51,7 @@ KINDS: tuple[FaultKind[Any, Any], ...] = (
     Partition(),
     *SHAPING_KINDS,
     *RESOURCE_KINDS,
-    DiskHang(),
+    *SYNC_KINDS,
     *CONTROL_PLANE_KINDS,
     *PLACEMENT_KINDS,
     *DESTRUCTIVE_KINDS,

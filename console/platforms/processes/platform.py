@@ -24,7 +24,6 @@ from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.settings import Settings
 
-from .disk_hang import DiskHang
 from .held_fault import HOST_NEEDS, HostFault, check_need, require_same_process
 from .lab import ProcessLab
 from .limits import LIMIT_KINDS
@@ -35,6 +34,7 @@ from .scale_out import ProcessScaleOut
 from .scratch_host import ProcessScratchHost
 from .scratch_lab import ScratchLab
 from .shell import Shell
+from .syncs import SYNC_KINDS
 from .tiup import TiupLab
 from .topology import find_cluster_folder
 
@@ -124,7 +124,7 @@ MISSING_KINDS: Mapping[str, str] = {
     FaultWord.CPU_STRESS: "the cores are the whole host's; the nearest fault is cpu",
     FaultWord.DUPLICATE_STORE: "it needs a container of the console's own",
 }
-_HOST_KINDS: tuple[HostFault[Any], ...] = (*NETWORK_KINDS, *LIMIT_KINDS, DiskHang())
+_HOST_KINDS: tuple[HostFault[Any], ...] = (*NETWORK_KINDS, *LIMIT_KINDS, *SYNC_KINDS)
 KINDS: tuple[FaultKind[Any, Any], ...] = (
     *_SIGNAL_KINDS,
     *_HOST_KINDS,

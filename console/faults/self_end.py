@@ -1,4 +1,4 @@
-"""What a hung disk needs on every platform: the time after which a store ends itself, and the wait for that end."""
+"""A server that ends itself over its disk: the time after which it does, and the wait for that end."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ POLL_S = 0.25
 
 
 class SelfEnd(TypedDict):
-    """The end that a store gives itself when its disk hangs."""
+    """The end that a server gives itself when its disk fails."""
 
     after_s: float
     earliest_wall: float
@@ -35,13 +35,13 @@ class SelfEndPlan(TypedDict, closed=True):
     self_end: NotRequired[SelfEnd]
 
 
-class HangUndo(InstanceUndo):
-    """The plan of a hung disk."""
+class SelfEndUndo(InstanceUndo):
+    """The plan of a fault under which its target may end itself."""
 
     self_end: NotRequired[SelfEnd]
 
 
-async def plan_self_end(lab: Lab, target: InstanceFacts) -> SelfEndPlan:
+async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPlan:
     """Return when the target will end itself. A store that does not tell its settings is expected to."""
     if target.role is not Role.STORE:
         return {}
@@ -55,14 +55,14 @@ async def plan_self_end(lab: Lab, target: InstanceFacts) -> SelfEndPlan:
     return {"self_end": {"after_s": after_s, "earliest_wall": lab.read_wall() + after_s}}
 
 
-def describe_self_end(undo: HangUndo) -> str:
+def describe_self_end(undo: SelfEndUndo) -> str:
     """Return the clause of a preview that says what becomes of the process."""
     if "self_end" not in undo:
         return f"{undo['service']} is not expected to end itself"
     return f"{undo['service']} ends itself after {undo['self_end']['after_s']:g} s, and is then started again"
 
 
-async def has_ended_itself(lab: Lab, undo: HangUndo) -> bool:
+async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:
     """Return whether the target has to be started, once its disk works again. Raises TargetGoneError.
 
     A store that has decided to end does so even if the disk returns in its last seconds, so those are waited out.

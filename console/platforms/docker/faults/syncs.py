@@ -1,0 +1,100 @@
+"""Faults of the disk of one container: strace, in a helper that sees its processes, changes each of their syncs."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import ClassVar
+
+from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, build_undo, check_running, find_restart
+from console.faults.self_end import (
+    SelfEndPlan,
+    SelfEndUndo,
+    describe_self_end,
+    has_ended_itself,
+    plan_end_over_hung_disk,
+)
+from console.model.fault import Availability
+from console.model.fault_catalogue import FAULTS
+from console.model.vocabulary import FaultWord
+from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
+
+from ..lab import DockerLab
+from . import helper
+
+
+class ContainerSyncUndo(helper.HelperUndo, SelfEndUndo):
+    """The plan of changed syncs in a container."""
+
+
+class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
+    """Changes every `fsync` and `fdatasync` in a container. The kernel lets go when the helper ends."""
+
+    ends_by_itself: ClassVar[bool] = True
+    ability: ClassVar[str]  # that `chx probe` has to report
+
+    @abstractmethod
+    def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
+        """Return the fault as `chx hold` takes it."""
+
+    @abstractmethod
+    async def plan_self_end(self, lab: DockerLab, target: InstanceFacts) -> SelfEndPlan:
+        """Return when the target will end itself under this fault."""
+
+    async def check_availability(self, lab: DockerLab) -> Availability:
+        abilities = await helper.read_kernel_abilities(lab)
+        if isinstance(abilities, Availability):
+            return abilities
+        if abilities.get(self.ability) != "":
+            reason = f"the helper image {helper.HELPER_IMAGE} has no {self.ability}"
+            return Availability(False, reason, helper.BUILD_IMAGE_HINT)
+        return Availability(True)
+
+    async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerSyncUndo:
+        seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
+        await helper.require_own_processes(lab, target)
+        return {**build_undo(target), "id": spec.id, "seconds": seconds, **await self.plan_self_end(lab, target)}
+
+    async def apply(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:
+        command = ("hold", undo["id"], str(undo["seconds"]), *self.build_arguments(undo))
+        spec = helper.HelperSpec("", command, capabilities=("SYS_PTRACE",), sees_processes_of=undo["container"])
+        await helper.start_helper(lab, undo, spec)
+
+    async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
+        """The helper has read back that strace is attached before it says that the fault is applied."""
+        inspected = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
+        if not (inspected.get("State") or {}).get("Running"):
+            raise NoEffectError("the helper has ended")
+        return f"strace is attached to {undo['service']}"
+
+    async def find_end(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
+        return await find_restart(lab, undo)
+
+    async def revert(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:
+        await lab.engine.remove(helper.build_helper_name(undo["id"]))
+        if await has_ended_itself(lab, undo):
+            await lab.find_control(undo["container"]).start(undo["container"])
+
+    async def verify(self, lab: DockerLab, undo: ContainerSyncUndo) -> list[Check]:
+        if await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
+            return [Check(False, "its helper is still there", final=False)]
+        return [Check(True, "strace has ended with its helper"), *await check_running(lab, undo)]
+
+    def describe_revert(self, undo: ContainerSyncUndo) -> str:
+        return f"docker rm -f {helper.build_helper_name(undo['id'])}; {describe_self_end(undo)}"
+
+
+class DiskHang(SyncFault):
+    """Holds every sync."""
+
+    slows_store: ClassVar[bool] = True
+    ability: ClassVar[str] = "strace"
+    spec = FAULTS[FaultWord.DISK_HANG].done_by("strace in a helper holds each fsync and fdatasync of its processes")
+
+    def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
+        return ("hang", str(undo["seconds"]))
+
+    async def plan_self_end(self, lab: DockerLab, target: InstanceFacts) -> SelfEndPlan:
+        return await plan_end_over_hung_disk(lab, target)
+
+
+SYNC_KINDS = (DiskHang(),)

@@ -1,0 +1,108 @@
+"""Faults of the disk of one process: strace changes each of its syncs. The kernel lets go when strace ends."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from typing import ClassVar
+
+from console.faults.kind import InjectionSpec
+from console.faults.process import ReturnPlan
+from console.faults.self_end import (
+    SelfEndPlan,
+    SelfEndUndo,
+    describe_self_end,
+    has_ended_itself,
+    plan_end_over_hung_disk,
+)
+from console.model.fault_catalogue import FAULTS
+from console.model.platform import PlatformError
+from console.model.vocabulary import FaultWord
+from console.observe.instance_facts import InstanceFacts
+
+from .held_fault import HostFault, HostUndo
+from .lab import ProcessLab
+from .shell import Shell
+
+# It sets $tracer to the process that traces one, or to nothing.
+_FIND_TRACER = "tracer=$(sed -n 's/^TracerPid:[^0-9]*\\([1-9][0-9]*\\)$/\\1/p' /proc/{pid:d}/status 2>/dev/null || :)"
+# The variable of -E reaches no process. It marks this strace, so that a revert ends no other tracer.
+_CHANGE_SYNCS = (
+    "(echo ready; exec strace -f -qq -I1 -o /dev/null -E {mark} -p {pid:d}"
+    " -e trace=fsync,fdatasync -e inject=fsync,fdatasync:{change})"
+)
+
+
+class HostSyncUndo(HostUndo, SelfEndUndo, ReturnPlan):
+    """The plan of changed syncs. For a store that will end itself, it also says how that comes back."""
+
+
+class SyncFault(HostFault[HostSyncUndo]):
+    """Changes every `fsync` and `fdatasync` of one process. Other users of its disk are not affected."""
+
+    needs = ("root", "strace")
+
+    @abstractmethod
+    def build_change(self, undo: HostSyncUndo) -> str:
+        """Return what becomes of each sync, as strace's option `inject` takes it."""
+
+    @abstractmethod
+    async def plan_self_end(self, lab: ProcessLab, target: InstanceFacts) -> SelfEndPlan:
+        """Return when the target will end itself under this fault."""
+
+    async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> HostSyncUndo:
+        script = f"{_FIND_TRACER.format(pid=target.pid)}\necho $tracer"
+        if (await lab.get_shell(target.host).run(script, as_root=True)).strip():
+            raise PlatformError(f"a debugger or a tracer is attached to {target.service}, and there can be only one")
+        plan: HostSyncUndo = {**self.plan_timer(target, spec), **await self.plan_self_end(lab, target)}
+        if "self_end" not in plan:
+            return plan
+        return {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
+
+    def build_helper(self, undo: HostSyncUndo) -> str:
+        return _CHANGE_SYNCS.format(mark=_build_mark(undo), pid=undo["pid"], change=self.build_change(undo))
+
+    async def apply_on(self, shell: Shell, undo: HostSyncUndo) -> None:
+        """The timer has started strace, so nothing is left to do."""
+
+    def build_undoing(self, undo: HostSyncUndo) -> str:
+        return _build_for_own_tracer(undo, 'kill -9 "$tracer" || :')
+
+    def build_showing(self, undo: HostSyncUndo) -> str:
+        return _build_for_own_tracer(undo, 'echo "$tracer"')
+
+    async def revert(self, lab: ProcessLab, undo: HostSyncUndo) -> None:
+        await super().revert(lab, undo)
+        lab.recall_server(undo)
+        if await has_ended_itself(lab, undo):
+            await self.start_ended(lab, undo)
+
+    def describe_revert(self, undo: HostSyncUndo) -> str:
+        return (
+            f"strace is ended, by a timer on the host after {undo['seconds']} s in any case; {describe_self_end(undo)}"
+        )
+
+
+class DiskHang(SyncFault):
+    """Holds every sync."""
+
+    slows_store: ClassVar[bool] = True
+    spec = FAULTS[FaultWord.DISK_HANG].done_by("strace holds each fsync and fdatasync of the process")
+
+    def build_change(self, undo: HostSyncUndo) -> str:
+        return f"delay_enter={undo['seconds']:d}000000"
+
+    async def plan_self_end(self, lab: ProcessLab, target: InstanceFacts) -> SelfEndPlan:
+        return await plan_end_over_hung_disk(lab, target)
+
+
+SYNC_KINDS = (DiskHang(),)
+
+
+def _build_mark(undo: HostSyncUndo) -> str:
+    return f"CHAOS_CONSOLE={undo['id']}"
+
+
+def _build_for_own_tracer(undo: HostSyncUndo, command: str) -> str:
+    """Return a script that runs a command if the strace of this injection holds the process."""
+    is_own = f'[ -n "$tracer" ] && grep -qsa {_build_mark(undo)} "/proc/$tracer/cmdline"'
+    return f"{_FIND_TRACER.format(pid=undo['pid'])}\nif {is_own}; then {command}; fi"
