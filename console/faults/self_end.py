@@ -55,11 +55,23 @@ async def plan_end_over_hung_disk(lab: Lab, target: InstanceFacts) -> SelfEndPla
     return {"self_end": {"after_s": after_s, "earliest_wall": lab.read_wall() + after_s}}
 
 
+def plan_end_at_next_sync(lab: Lab) -> SelfEndPlan:
+    """Return the end of a server that does not survive a failed sync."""
+    return {"self_end": {"after_s": 0.0, "earliest_wall": lab.read_wall()}}
+
+
+async def describe_ended(lab: Lab, undo: InstanceUndo) -> str:
+    """Return that the target has ended, as the effect of its fault; empty while it runs."""
+    return "" if (await require_instance(lab, undo)).running else f"{undo['service']} has ended itself"
+
+
 def describe_self_end(undo: SelfEndUndo) -> str:
     """Return the clause of a preview that says what becomes of the process."""
     if "self_end" not in undo:
         return f"{undo['service']} is not expected to end itself"
-    return f"{undo['service']} ends itself after {undo['self_end']['after_s']:g} s, and is then started again"
+    after_s = undo["self_end"]["after_s"]
+    when = f"after {after_s:g} s" if after_s else "at its next sync"
+    return f"{undo['service']} ends itself {when}, and is then started again"
 
 
 async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:

@@ -175,6 +175,7 @@ class FaultWord(StrEnum):
     SNAPSHOTS_FULL = "snapshots-full"
     DAMAGED_FILE = "damaged-file"
     SCALE_OUT = "scale-out"
+    DISK_ERROR = "disk-error"
 
 
 # PD's schedulers for tests, by the fault that adds each: its name, and the symptom that it is.

@@ -31,7 +31,7 @@ from .shell import Shell, open_shell
 
 PLATFORMS = {name: load_platform(name) for name in list_platform_names()}
 ALL_KINDS = PLATFORMS["docker"].kinds
-KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.destroys_data}  # those of any lab in Docker
+KINDS = {word: kind for word, kind in ALL_KINDS.items() if not kind.spec.needs_scratch}  # those of any lab in Docker
 
 
 def read_monitored_cluster() -> tuple[Cluster, float]:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from console.faults.kind import InjectionSpec
 from console.faults.scratch import record as records
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.docker import lab as docker_lab
@@ -19,7 +20,7 @@ from .test_every_kind import check_refusal
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("kind", [kind.spec.kind for kind in DESTRUCTIVE_KINDS])
+@pytest.mark.parametrize("kind", [kind for kind, fault in FAULTS.items() if fault.needs_scratch])
 async def test_a_lab_that_allows_faults_is_not_ruined(bed: Bed, hand: Hand, kind: str) -> None:
     await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "only in a scratch lab")
 
@@ -31,7 +32,7 @@ async def test_only_the_containers_that_the_console_has_made_count(
     record = records.ScratchRecord(lab.project, "docker", ScratchSpec(), {}, {}, "", is_ready=True, instances=("a",))
     monkeypatch.setattr(docker_lab, "read_record", lambda _: record)
     kind = DESTRUCTIVE_KINDS[0]
-    assert not (await kind.check_availability(lab)).ok
+    assert await lab.find_scratch() is None
     containers = {c.service: c for c in await lab.list_instances()}
     ids = ["another" if name == "tikv1" else containers[name].id for name in record.spec.server_names]
     record = replace(record, instances=tuple(ids))

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
-from console.detect.crashes import OrderedEnd, list_crashes
+from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.experiments.runs.experiment import run_experiment
 from console.faults.kind import RevertUnderWayError
 from console.faults.revert_procedure import revert_one
@@ -19,10 +19,11 @@ from console.faults.scale_out import _format_config
 from console.model.cluster import Cluster
 from console.model.crash import Crash, CrashLog
 from console.model.experiment import Status
-from console.model.fault import InjectionRequest, InjectionState, Outcome, Refusal
+from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Target
 from console.model.fault_catalogue import FAULTS
 from console.platforms.docker.faults.scale_out import remove_helper
 from console.session.live import Session
+from console.sim.physics.panics import DAMAGED_LOG_ERROR, SYNC_ERROR
 from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
@@ -77,6 +78,14 @@ def test_only_the_end_over_the_hung_disk_is_expected(component: str, t: float, l
     hang = OrderedEnd("tikv1", 10, 100, expected_crashes=FAULTS["disk-hang"].expected_crashes)
     found = list_crashes(Cluster(crashes=(crash,)), (), 0, [hang], allows_kills=False)
     assert found == ((crash,) if is_finding else ())
+
+
+@pytest.mark.parametrize(("message", "is_finding"), [(SYNC_ERROR, False), (DAMAGED_LOG_ERROR, True)])
+def test_under_a_disk_error_only_an_end_over_a_sync_is_expected(message: str, is_finding: bool) -> None:
+    crash = Crash("tikv1", 20, CrashLog(message))
+    injection = Injection("x", "lab", "disk-error", (Target("tikv1", "c", "n", "s"),))
+    found = list_crashes(Cluster(crashes=(crash,)), (), 0, list_ordered_ends(injection, 10), allows_kills=False)
+    assert bool(found) is is_finding
 
 
 @pytest.mark.thorough

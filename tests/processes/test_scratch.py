@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -21,7 +22,6 @@ import pytest
 from console.cli.main import run
 from console.faults.scratch import lifecycle
 from console.faults.scratch.evidence import get_evidence_folder, read_destroyed_logs
-from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import (
     ScratchRecord,
@@ -32,6 +32,7 @@ from console.faults.scratch.record import (
     use_lab,
 )
 from console.model.fault import InjectionRequest
+from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.processes.scratch_host import ProcessScratchHost, build_command, get_data_folder
@@ -293,8 +294,24 @@ async def test_a_check_ends_before_its_lab_and_a_full_folder_goes_with_it(progra
 
 
 @pytest.mark.thorough
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("strace"), reason="it needs root and strace")
+async def test_a_store_that_a_disk_error_has_ended_returns_with_its_data(programs: Path) -> None:
+    async with open_scratch(programs) as (session, record):
+        kept = write_file(record, "kept")
+        await inject(session, "disk-error", "tikv0")
+        lab = session.resources.actor.lab
+        store = next(each for each in await lab.list_instances() if each.service == "tikv0")
+        tracer = re.search(r"TracerPid:\t(\d+)", Path(f"/proc/{store.pid}/status").read_text())[1]
+        assert "fdatasync:error=EIO" in Path(f"/proc/{tracer}/cmdline").read_text()
+        os.kill(store.pid, signal.SIGKILL)  # the stand-in does not end itself
+        await revert(session)
+        assert kept.exists()
+        assert len(list_lab_processes()) == len(record.spec.server_names)
+
+
+@pytest.mark.thorough
 async def test_no_other_cluster_can_be_ruined(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
-        for kind in DESTRUCTIVE_KINDS:
-            assert "only in a scratch lab" in await refuse(session, kind.spec.kind, "tikv0")
+        for kind in (kind for kind, fault in FAULTS.items() if fault.needs_scratch):
+            assert "only in a scratch lab" in await refuse(session, kind, "tikv0")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from console.model.component import Role
 from console.model.component_status import ComponentStatus
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
 from console.model.vocabulary import FaultWord
@@ -97,6 +98,22 @@ RESOURCE_FAULTS = (
         expected_crashes=("fail-fast: disk probe timed out", "fail-fast: TiKV self-killed due to disk unavailability"),
         status=ComponentStatus("hung disk"),
         also_diagnosed_as=FaultWord.CRASH,  # the store ends itself
+    ),
+    Fault(
+        kind=FaultWord.DISK_ERROR,
+        family="resource",
+        title="Disk error",
+        signature="it ends itself at its next sync, and its log names that call; others take over what it leads",
+        help="Every sync of the store fails with EIO. Only in a scratch lab; the store is started again on revert.",
+        targets=(Role.STORE,),
+        failure_type="error",
+        needs_scratch=True,
+        expected_crashes=("fdatasync", "fsync", "Input/output error"),  # Raft Engine names only the call
+        same_as=SameAs(
+            FaultWord.CRASH,
+            "a store that cannot sync does not know what its disk holds, so it ends itself",
+            "its last line names fdatasync or fsync",
+        ),
     ),
     Fault(
         kind=FaultWord.DISK_FULL,

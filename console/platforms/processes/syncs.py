@@ -10,8 +10,10 @@ from console.faults.process import ReturnPlan
 from console.faults.self_end import (
     SelfEndPlan,
     SelfEndUndo,
+    describe_ended,
     describe_self_end,
     has_ended_itself,
+    plan_end_at_next_sync,
     plan_end_over_hung_disk,
 )
 from console.model.fault_catalogue import FAULTS
@@ -95,7 +97,23 @@ class DiskHang(SyncFault):
         return await plan_end_over_hung_disk(lab, target)
 
 
-SYNC_KINDS = (DiskHang(),)
+class DiskError(SyncFault):
+    """Fails every sync with EIO."""
+
+    spec = FAULTS[FaultWord.DISK_ERROR].done_by("strace fails each fsync and fdatasync of the process with EIO")
+
+    def build_change(self, undo: HostSyncUndo) -> str:
+        return "error=EIO"
+
+    async def plan_self_end(self, lab: ProcessLab, target: InstanceFacts) -> SelfEndPlan:
+        return plan_end_at_next_sync(lab)
+
+    async def check_effect(self, lab: ProcessLab, undo: HostSyncUndo) -> str:
+        """strace ends with its target, which may be at once."""
+        return await describe_ended(lab, undo) or await super().check_effect(lab, undo)
+
+
+SYNC_KINDS = (DiskHang(), DiskError())
 
 
 def _build_mark(undo: HostSyncUndo) -> str:

@@ -16,6 +16,7 @@ from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
 from console.sim.physics.destructive_faults import damage_raft_log, fill_snapshot_folder
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
+from console.sim.physics.panics import SYNC_ERROR, panic
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
 from console.sim.physics.store.snapshots import LIMIT_SETTING
@@ -244,6 +245,13 @@ def hang_disk(world: World, targets: Sequence[SimContainer], _severity: float) -
     return combine_undos([*releases, *(build_start(world, target) for target in targets)])
 
 
+def fail_syncs(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
+    """Let the targets end themselves over a failed sync. The undo starts them."""
+    for target in targets:
+        panic(world.engine, target, SYNC_ERROR)
+    return combine_undos([build_start(world, target) for target in targets])
+
+
 def add_harmless_rules(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
     """Do everything that a fault does, but without an effect: the rules concern an address that nobody has."""
     with world.kernel.change():
@@ -303,6 +311,7 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.DISK_FULL: fill_disk,
     "memory-tight": limit_memory_tightly,
     FaultWord.DISK_HANG: hang_disk,
+    FaultWord.DISK_ERROR: fail_syncs,
     FaultWord.LEADER_TRANSFER: transfer_pd_leader,
     FaultWord.EVICTION: evict_leaders,
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,

@@ -19,6 +19,7 @@ _SNAPSHOT_ERROR = (
     'failed to get snapshot after 5 times")), raft_id: 56, region_id: 54'
 )
 DAMAGED_LOG_ERROR = "[region 54] 56 log at recorded commit index [6] 912 doesn't exist, may lose data"
+SYNC_ERROR = 'called `Result::unwrap()` on an `Err` value: Custom { kind: Uncategorized, error: "fdatasync" }'
 _GO_PANIC = (
     "panic: runtime error: invalid memory address or nil pointer dereference",
     "[signal SIGSEGV: segmentation violation code=0x1 addr=0x18 pc=0x1f3a2c4]",

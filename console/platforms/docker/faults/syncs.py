@@ -9,12 +9,15 @@ from console.faults.kind import Check, FaultKind, InjectionSpec, NoEffectError, 
 from console.faults.self_end import (
     SelfEndPlan,
     SelfEndUndo,
+    describe_ended,
     describe_self_end,
     has_ended_itself,
+    plan_end_at_next_sync,
     plan_end_over_hung_disk,
 )
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
+from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 
@@ -97,4 +100,27 @@ class DiskHang(SyncFault):
         return await plan_end_over_hung_disk(lab, target)
 
 
-SYNC_KINDS = (DiskHang(),)
+class DiskError(SyncFault):
+    """Fails every sync with EIO. The helper ends with the container of its target, which may be at once."""
+
+    ability: ClassVar[str] = "eio"
+    spec = FAULTS[FaultWord.DISK_ERROR].done_by("strace in a helper fails each fsync and fdatasync with EIO")
+
+    def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
+        return ("eio",)
+
+    async def plan_self_end(self, lab: DockerLab, target: InstanceFacts) -> SelfEndPlan:
+        return plan_end_at_next_sync(lab)
+
+    async def apply(self, lab: DockerLab, undo: ContainerSyncUndo) -> None:
+        try:
+            await super().apply(lab, undo)
+        except PlatformError:
+            if not await describe_ended(lab, undo):
+                raise
+
+    async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
+        return await describe_ended(lab, undo) or await super().check_effect(lab, undo)
+
+
+SYNC_KINDS = (DiskHang(), DiskError())
