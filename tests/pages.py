@@ -60,8 +60,8 @@ FAULTS_REQUIREMENTS = """## Requirements
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.
 - `duplicate` and `corrupt` need netem.
-- `disk-hang` and `disk-error` need strace, in the helper image or on the host. `disk-hang` holds up the server's syncs but not its plain
-  writes, and slows every other system call.
+- `disk-hang` and `disk-error` need strace, in the helper image or on the host. `disk-hang` holds up the server's
+  syncs but not its plain writes, and slows every other system call.
 - `long-absence` changes the other stores through their status ports. It needs writes: an idle region gets no snapshot.
 - `scale-out` is refused while PD has a tombstone, with encryption at rest, and in Docker with TLS or several engines.
   In Docker the new store runs in a helper container: the console shows it as PD reports it, and cannot cut it off

@@ -13,9 +13,8 @@ import contextlib
 import importlib
 import os
 import ssl
-import threading
 from collections.abc import AsyncIterator, Mapping
-from functools import cache, lru_cache, partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 from console.boundary import http_body
@@ -28,33 +27,11 @@ if TYPE_CHECKING:
 
 MAX_CONNECTIONS = 16  # to one server
 IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
-_LOADING = threading.Lock()
 
 
-@cache
 def load_http_client() -> None:
-    """Import aiohttp without reading the system's certificates, which would take most of that time.
-
-    aiohttp reads them twice for its default contexts. Those are never used, since the console hands a context of its
-    own to every request with TLS. Other threads still get the certificates meanwhile.
-    """
-    with _LOADING:
-        _import_without_certificates()
-
-
-def _import_without_certificates() -> None:
-    importer = threading.current_thread()
-    read_certificates = ssl.SSLContext.set_default_verify_paths
-
-    def read_for_others(context: ssl.SSLContext) -> None:
-        if threading.current_thread() is not importer:
-            read_certificates(context)
-
-    ssl.SSLContext.set_default_verify_paths = read_for_others  # type: ignore[method-assign,assignment]
-    try:
-        importlib.import_module("aiohttp")
-    finally:
-        ssl.SSLContext.set_default_verify_paths = read_certificates  # type: ignore[method-assign]
+    """Import aiohttp. That takes long, so a command has a thread do it while it starts."""
+    importlib.import_module("aiohttp")
 
 
 class HttpError(Exception):
