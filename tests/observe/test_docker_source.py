@@ -30,10 +30,10 @@ class CountingEngine(Engine):
         self.inspected += 1
         return await super().inspect(container, urgent=urgent)
 
-    def follow_events(self, filters: Any) -> AsyncIterator[dict[str, Any]]:
+    def follow_events(self) -> AsyncIterator[dict[str, Any]]:
         if self.deaf:
             raise EngineError("no events")
-        return super().follow_events(filters)
+        return super().follow_events()
 
 
 @pytest.fixture

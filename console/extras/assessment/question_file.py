@@ -63,8 +63,8 @@ class KnownQuestion(Strict, frozen=True, forbid_unknown_fields=True):
     never: tuple[str, ...] = ()  # patterns that must not be
     proposes: tuple[str, ...] = ()  # beginnings of commands
     source: str = ""  # the beginning of one source
-    mode: str = ""  # the question
-    file: str = ""  # the question
+    mode: str = ""  # of the advisor, in which it is asked
+    file: str = ""  # that is attached to it
     ticket: str = ""  # the ticket whose conversation it belongs to
 
 

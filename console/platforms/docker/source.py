@@ -179,7 +179,7 @@ class _EngineWatch:
         self._events.report_ok()
         self._hears_events = True
         try:
-            async for event in self._engine.follow_events({}):
+            async for event in self._engine.follow_events():
                 if self._is_from_project(event):
                     self._emit(Observation(self._clock.now(), DOCKER, "event", _trim_event(event, self._host)))
                     self._look.set()

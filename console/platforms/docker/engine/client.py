@@ -228,9 +228,8 @@ class Engine:
         # Zeroes end the head of the archive, and fill it up after the file.
         return raw.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
 
-    async def follow_events(self, labels: dict[str, str]) -> AsyncIterator[dict[str, Any]]:
-        """Yield container events with these labels, and network events, until the stream breaks."""
-        del labels  # network events carry no labels, so the caller filters by container
+    async def follow_events(self) -> AsyncIterator[dict[str, Any]]:
+        """Yield the events of all containers and networks, until the stream breaks."""
 
         def produce(api: docker.APIClient) -> Iterator[dict[str, Any]]:
             for line in _read_lines(api.events(filters={"type": ["container", "network"]})):
