@@ -3,6 +3,11 @@
 Signals report late, and learn only afterwards when a symptom ended. So recent findings are placed anew with all that
 is known, facts first, by the rules of `fusion_rules.py`. An incident keeps its id through that, and older findings stay
 where they are.
+
+Example: at 10.0 s the clients stall, at 10.2 s the port of tikv1 refuses, and at 10.4 s the engine reports that tikv1
+exited at 9.9 s. The stall is first the root of a cause, which becomes the incident `i1`. Once the exit is known, it is
+placed first, because it is a fact, and is the root of a cause that explains the other two. That cause now holds the
+former root, so it takes over the id `i1`.
 """
 
 from __future__ import annotations
@@ -51,6 +56,14 @@ class Fusion:
 
     def update_incidents(self, t: float, changed: list[Finding], role: RoleOf = guess_role) -> bool:
         """Take in the findings that changed until `t`, and return whether an incident changed.
+
+        After each step this holds:
+
+        1. `_take_finding`: each active finding has exactly one open episode.
+        2. `_place_episodes`: each recent episode belongs to one cause, or to none if it is too weak to be a root.
+        3. `_pass_on_identities`: each cause has an identity of its own, and causes are in the order of their onsets.
+        4. `_update_causes`: no episode outlasts the onset of its cause's successor, and each cause has its incident.
+        5. `_retire_old`: only episodes of the last `REVIEW_S` can still move to another cause.
 
         Args:
             role: The role of a component, as it is known now.
@@ -139,6 +152,8 @@ class Fusion:
         for cause in self._causes:
             identity = cause.identity
             assert identity is not None
+            # The first cut parts the cause's own time from its aftermath. An episode that began only in the aftermath
+            # escapes that cut, so the second one ends it where the next cause begins.
             self._cut_episodes(cause, min(cause.until, successors[cause]), t)
             self._cut_episodes(cause, successors[cause], t)
             identity.sure = identity.sure or cause.is_certain(t)

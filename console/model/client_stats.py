@@ -9,10 +9,11 @@ only show a stall that the reads have missed, wholly or in part.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 from statistics import fmean, median
+from typing import NamedTuple
 
 from .cluster import Cluster, Interval, Workload
 from .reads import ReadRound
@@ -199,46 +200,78 @@ def _build_load_stats(load: Workload, began: float, ended: float | None, now: fl
     )
 
 
+class _CountedGap(NamedTuple):
+    """A run of intervals in which the servers counted little, and in some of them nothing."""
+
+    before: Sequence[Interval]  # the edge in which the rate began to fall
+    low: Sequence[Interval]
+    empty: Sequence[Interval]  # of the low ones; never none
+    after: Sequence[Interval]  # the edge in which it rose again; none if the requests have not come back
+
+
 def _estimate_counted_stall(cluster: Cluster, began: float, end: float) -> float:
     """Return the longest stall that the servers' counters show between two times; 0 if they show none.
 
-    A stall needs an interval in which every store counted nothing, which a mere slowdown does not give. A client that
-    has ended leaves empty intervals too, so the requests must have come back, or the console's own reads must have
-    stalled since `began`. The intervals at both edges count for the time that their missing requests would have taken.
+    The counters are means over seconds, so a stall is measured by the requests that are missing, in three steps:
+
+    1. Find the gaps. Each has an interval in which every store counted nothing, which a mere slowdown does not give.
+    2. Date a gap: go back from the scrape of its first empty interval by the time of the requests missing until then.
+    3. Measure it: it took the time of all its missing requests, and at least until the console's own reads returned.
+
+    Example: the baseline is 100 a second, and intervals of 5 s that end at 5, 10, 15, 20 and 25 s count 100, 60, 0, 20
+    and 100. They lack 0, 2, 5, 4 and 0 s of requests. So the stall began at 15 - (2 + 5) = 8 s, and took 11 s.
     """
     intervals = cluster.workload.intervals
-    baseline_ops = median(
-        [interval.ops for interval in intervals if interval.t <= began][-BASELINE_INTERVALS:] or [0.0]
-    )
+    earlier_ops = [interval.ops for interval in intervals if interval.t <= began][-BASELINE_INTERVALS:]
+    baseline_ops = median(earlier_ops or [0.0])
     if baseline_ops < MIN_STEADY_RATE:
         return 0.0
     longest_s = 0.0
-    for is_low, group in groupby(
-        range(len(intervals)), key=lambda n: intervals[n].ops < MIN_RESUMED_SHARE * baseline_ops
-    ):
-        places = list(group)
-        low = intervals[places[0] : places[-1] + 1]
-        empty = [interval for interval in low if interval.ops <= MAX_STALLED_SHARE * baseline_ops]
-        if not is_low or not empty:
-            continue
-        if empty[-1].t <= began or empty[0].t - empty[0].seconds >= end:
-            continue
-        before = intervals[max(0, places[0] - EDGE_INTERVALS) : places[0]]
-        after = intervals[places[-1] + 1 : places[-1] + 1 + EDGE_INTERVALS]
-        # The requests of a store that was not scraped are missing without any stall.
-        first_empty = next((interval for interval in empty if interval.scraped_at is not None), None)
-        if first_empty is None or first_empty.scraped_at is None:
-            continue
-        onset = first_empty.scraped_at - _sum_missing_s(
-            (i for i in (*before, *low) if i.t <= first_empty.t), baseline_ops
-        )
-        rounds = [result for result in cluster.reads.rounds if onset < result.t <= (*low, *after)[-1].t]
-        stalled_until = [result.t - result.seconds / 2 for result in rounds if result.is_stall]  # their last attempts
-        if after or max(stalled_until, default=began) > began:
-            # A client that catches up hides the end of its stall in the counters, but the reads have seen that end.
-            counted_s = _sum_missing_s((*before, *low, *after), baseline_ops)
-            longest_s = max(longest_s, counted_s, max(stalled_until, default=onset) - onset)
+    for gap in _find_counted_gaps(intervals, baseline_ops):
+        is_in_period = gap.empty[-1].t > began and gap.empty[0].t - gap.empty[0].seconds < end
+        onset = _date_gap(gap, baseline_ops)
+        if is_in_period and onset is not None:
+            longest_s = max(longest_s, _measure_gap(gap, onset, baseline_ops, cluster.reads.rounds, began))
     return longest_s
+
+
+def _find_counted_gaps(intervals: Sequence[Interval], baseline_ops: float) -> Iterator[_CountedGap]:
+    """Yield the gaps, oldest first. They never overlap, but two may share an edge."""
+    start = 0
+    for is_low, group in groupby(intervals, key=lambda interval: interval.ops < MIN_RESUMED_SHARE * baseline_ops):
+        run = list(group)
+        stop = start + len(run)
+        empty = [interval for interval in run if _is_gap(interval, baseline_ops)]
+        if is_low and empty:
+            before = intervals[max(0, start - EDGE_INTERVALS) : start]
+            yield _CountedGap(before, run, empty, intervals[stop : stop + EDGE_INTERVALS])
+        start = stop
+
+
+def _date_gap(gap: _CountedGap, baseline_ops: float) -> float | None:
+    """Return when a gap began; None if it may be no stall: the requests of a store that was not scraped are missing."""
+    for first_empty in gap.empty:
+        if first_empty.scraped_at is not None:
+            until_then = (interval for interval in (*gap.before, *gap.low) if interval.t <= first_empty.t)
+            return first_empty.scraped_at - _sum_missing_s(until_then, baseline_ops)
+    return None
+
+
+def _measure_gap(
+    gap: _CountedGap, onset: float, baseline_ops: float, rounds: Iterable[ReadRound], began: float
+) -> float:
+    """Return the length of a gap; 0 if it is that of a client which has ended.
+
+    A client has not ended if its requests came back, or if the console's own reads stalled too after `began`.
+    """
+    last_t = (*gap.low, *gap.after)[-1].t
+    stalled = (result for result in rounds if result.is_stall and onset < result.t <= last_t)
+    last_attempts = [result.t - result.seconds / 2 for result in stalled]
+    if not gap.after and max(last_attempts, default=began) <= began:
+        return 0.0
+    counted_s = _sum_missing_s((*gap.before, *gap.low, *gap.after), baseline_ops)
+    # A client that catches up hides the end of its stall in the counters, but the reads have seen that end.
+    return max(counted_s, max(last_attempts, default=onset) - onset)
 
 
 def _sum_missing_s(intervals: Iterable[Interval], baseline_ops: float) -> float:
