@@ -306,7 +306,8 @@ def _convert_quantities(tables: dict[str, object]) -> None:
 
     for (table, name), unit in UNIT_BY_FIELD.items():
         given = tables.get(table)
-        for fields in given if isinstance(given, list) else [given]:
+        entries = given if isinstance(given, list) else [given]
+        for fields in entries:
             if isinstance(fields, dict) and isinstance(text := fields.get(name), str):
                 try:
                     number = parse_quantity(text, unit)

@@ -84,12 +84,13 @@ def _adapt_to_compose(node: Any, seen: set[int]) -> None:
     elif node.tag == "!override" or (node.id == "scalar" and ":" in node.value and node.tag.startswith(_TAG_PREFIX)):
         node.tag = f"{_TAG_PREFIX}{_TAG_BY_NODE[node.id]}"
     keys: set[str] = set()
-    for item in node.value if node.id != "scalar" else ():
-        if node.id == "mapping" and item[0].id == "scalar":
-            if item[0].value in keys:
-                raise YamlError(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
-            keys.add(item[0].value)
-        _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
+    if node.id != "scalar":
+        for item in node.value:
+            if node.id == "mapping" and item[0].id == "scalar":
+                if item[0].value in keys:
+                    raise YamlError(f"the key {item[0].value[:80]!r} is there twice", item[0].start_mark.line + 1)
+                keys.add(item[0].value)
+            _adapt_to_compose(item[1] if node.id == "mapping" else item, seen)
 
 
 def _check_events(events: Iterable[Any], cap: Cap) -> None:

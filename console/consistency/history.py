@@ -183,9 +183,10 @@ class History:
 
     def _find_unnamed_write(self) -> Mismatch | None:
         """Where only completions tell what was written, a write without one may have written anything."""
-        for each in self.operations if self._has_late_value else ():
-            if each.function != "read" and each.value is None and each.outcome is OperationOutcome.UNKNOWN:
-                return Mismatch(each.began, f"neither the value of this {each.function} is known, nor its outcome")
+        if self._has_late_value:
+            for each in self.operations:
+                if each.function != "read" and each.value is None and each.outcome is OperationOutcome.UNKNOWN:
+                    return Mismatch(each.began, f"neither the value of this {each.function} is known, nor its outcome")
         return None
 
     def _suggest_overdraft(self) -> str | None:

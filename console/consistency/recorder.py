@@ -170,15 +170,16 @@ class Recorder:
 
     def evaluate(self) -> Analysis:
         """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
-        for key in self._changed if self._violation is None else ():
-            waiting = (op for its_key, op in self._waiting.values() if its_key is key and op.function != "read")
-            analysis = check_history([*key.operations, *waiting], key.model)
-            self._undecided.pop(key, None)
-            if analysis.verdict is Verdict.UNKNOWN:
-                self._undecided[key] = analysis
-            elif analysis.verdict is Verdict.VIOLATED:
-                self._violation = analysis
-                break
+        if self._violation is None:
+            for key in self._changed:
+                waiting = (op for its_key, op in self._waiting.values() if its_key is key and op.function != "read")
+                analysis = check_history([*key.operations, *waiting], key.model)
+                self._undecided.pop(key, None)
+                if analysis.verdict is Verdict.UNKNOWN:
+                    self._undecided[key] = analysis
+                elif analysis.verdict is Verdict.VIOLATED:
+                    self._violation = analysis
+                    break
         self._changed.clear()
         reads = (
             op for op in self._accounts.operations if op.function == "read" and op.outcome is OperationOutcome.DONE
@@ -226,7 +227,10 @@ class Recorder:
                 ["read"] if part.is_unreachable else self._random.choices([*self._shares], [*self._shares.values()])
             )
             if step in SHARE_BY_BANK_STEP:
-                await (self._transfer(client) if step == "transfer" else self._read_bank(client))
+                if step == "transfer":
+                    await self._transfer(client)
+                else:
+                    await self._read_bank(client)
                 continue
             key = self._find_key(part, Model.SET if step in ("add", "read set") else Model.REGISTER)
             if step.startswith("read"):

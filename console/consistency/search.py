@@ -93,7 +93,8 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
     # Most violations remain if an unknown write may take effect many times, and that search has far fewer states.
-    for can_repeat in [True, False] if unknown else [False]:
+    repeat_choices = [True, False] if unknown else [False]
+    for can_repeat in repeat_choices:
         stuck = _Search(certain, unknown, can_repeat, budget).count_placed()
         if stuck < len(certain):
             return _cut_down(certain, stuck, unknown, can_repeat, budget)

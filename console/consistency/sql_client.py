@@ -125,9 +125,10 @@ class SqlClient:
         leaders = {}
         for table in self._tables:
             result = await self._run(partial(_request_one, statement=f"SHOW TABLE {table} REGIONS"))
-            for row in result.found[0] if result.found else ():
-                if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
-                    leaders[row[0]] = row[LEADER_COLUMN]
+            if result.found:
+                for row in result.found[0]:
+                    if len(row) > LEADER_COLUMN and isinstance(row[0], int) and isinstance(row[LEADER_COLUMN], int):
+                        leaders[row[0]] = row[LEADER_COLUMN]
         return leaders
 
     async def get(self, key: bytes, _store: int | None = None, *, is_stale: bool = False) -> RawResult:

@@ -124,9 +124,10 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _add_what_is_well(evidence, cluster, incident.began)
     _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
     for clue, outranked in load_tables()["outranks"].items():
-        for other in outranked if clue in evidence.clues else ():
-            evidence.clues.pop(other, None)
-            evidence.impossible.add(other)
+        if clue in evidence.clues:
+            for other in outranked:
+                evidence.clues.pop(other, None)
+                evidence.impossible.add(other)
     return evidence
 
 

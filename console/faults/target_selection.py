@@ -146,7 +146,8 @@ def _select_names(text: str, instances: Instances, fitting: Instances) -> list[I
     found: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
-        named = [c for c in (fitting if is_pattern else instances) if fnmatchcase(c.service, name) or c.name == name]
+        candidates = fitting if is_pattern else instances
+        named = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
         if not named:
             there = ", ".join(c.service for c in fitting) or "none"
             raise SelectorError(f"{name!r} selects nothing; this fault can target {there}")

@@ -244,8 +244,9 @@ def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, Com
     groups = {"lost": {name for name in sure if present[name].is_lost}, "impaired": sure, "suspect": set(present)}
     roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
     for word, names in groups.items():
-        for role in roles if names else ():
-            count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
-            if count:
-                return f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
+        if names:
+            for role in roles:
+                count = sum(health.name in names for health in evaluate_components(cluster, role, voters=False))
+                if count:
+                    return f"a {role.traits.title} {word}" if count == 1 else f"{count} {role.plural} {word}"
     return ""

@@ -150,12 +150,11 @@ def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
     Args:
         words: Redact only secrets of one word (True) or others (False).
     """
-    for value in (
-        sorted(_KNOWN_SECRETS, key=len, reverse=True) if _KNOWN_SECRETS else ()
-    ):  # longest first: one may contain another
-        if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
-            alone = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
-            text = re.sub(alone, "[redacted]", text)
+    if _KNOWN_SECRETS:  # longest first: one may contain another
+        for value in sorted(_KNOWN_SECRETS, key=len, reverse=True):
+            if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
+                alone = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
+                text = re.sub(alone, "[redacted]", text)
     return text
 
 
@@ -239,7 +238,9 @@ def clean_structure(data: Any, max_length: int = 10_000_000) -> Any:
 def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
     if isinstance(data, str):
         is_short = len(data) + len(name) < MAX_CACHED_LENGTH
-        return (_clean_field if is_short else _clean_field.__wrapped__)(data, name, max_length)
+        if is_short:
+            return _clean_field(data, name, max_length)
+        return _clean_field.__wrapped__(data, name, max_length)
     if data is None:
         return None
     if isinstance(data, (int, float)):

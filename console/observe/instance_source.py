@@ -101,9 +101,10 @@ class ListPublisher:
         """Pass on the present instances."""
         self._sink.directory.update(instances)
         self.health.report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
-        for event in list_events(self.last, instances) if self.last else ():
-            self._emit("event", event)
-            self._sink.pace.resume_full_pace()
+        if self.last:
+            for event in list_events(self.last, instances):
+                self._emit("event", event)
+                self._sink.pace.resume_full_pace()
         self.last = instances
         self._emit("containers", [build_row(c) for c in instances])
 

@@ -106,7 +106,8 @@ class ReadRounds:
         oldest_by_store: dict[int, SampledRegion] = {}
         for region in sorted(idle, key=lambda region: region.read_in_round):
             oldest_by_store.setdefault(region.leader, region)
-        for region in idle if is_stall_beginning else list(oldest_by_store.values())[:MAX_READS_PER_ROUND]:
+        due_regions = idle if is_stall_beginning else list(oldest_by_store.values())[:MAX_READS_PER_ROUND]
+        for region in due_regions:
             self._begin_read(region)
 
     def repeat_open_reads(self) -> None:

@@ -69,7 +69,10 @@ class OwnLoadProcess:
         listening = asyncio.create_task(commands.read())
         listening.add_done_callback(lambda _: self.stop())
         try:
-            await (self._run_second() if self._config.is_second else self._run_first())
+            if self._config.is_second:
+                await self._run_second()
+            else:
+                await self._run_first()
         except (PlatformError, StorageError, OSError) as error:
             self._note_error(str(error))
         finally:
@@ -146,7 +149,10 @@ class OwnLoadProcess:
             if fault is None:
                 continue
             try:
-                await (self._pause(fault) if fault.kind == FaultWord.CLIENT_PAUSED else self._add_client(fault))
+                if fault.kind == FaultWord.CLIENT_PAUSED:
+                    await self._pause(fault)
+                else:
+                    await self._add_client(fault)
             finally:
                 self._confirm_fault("")
             await self._wait_for_revert(fault)  # A second client that has died is not started again.

@@ -129,7 +129,10 @@ class Traffic:
         value = b"" if is_read else self._random.randbytes(RECORD_BYTES // 2).hex().encode()
         while True:
             await self._may_send.wait()
-            result = await (self._client.get(key) if is_read else self._client.put(key, value))
+            if is_read:
+                result = await self._client.get(key)
+            else:
+                result = await self._client.put(key, value)
             waited_s = self._now() - max(began, self._resumed_at)
             if result.outcome is OperationOutcome.DONE:
                 self._count += 1

@@ -59,7 +59,8 @@ def _build_overview(results: Results) -> Element:
         for n, (name, run) in enumerate(results.runs, 1)
     ]
     rows += [(name, tag("span", "NO RESULT", class_="badge"), reason) for name, reason in results.left_out]
-    budget = [(s.what, f"{s.spent:g} {s.unit}", s.share) for s in (list_spending(record) if record is not None else ())]
+    spendings = [] if record is None else list_spending(record)
+    budget = [(s.what, f"{s.spent:g} {s.unit}", s.share) for s in spendings]
     place = (f"{record.campaign.mode} cluster {record.campaign.project}", record.campaign.id) if record else ()
     worst_outage = worst.outage if worst else ""
     return tag(

@@ -184,7 +184,8 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
     if head is None and len(rows) > key.rows_before:
         return "audit.head is missing, so the former number of rows is unknown"
     stored_anchors = anchors.read_anchors(key)
-    for anchor in [head, *stored_anchors] if head else stored_anchors:
+    all_anchors = [head, *stored_anchors] if head else stored_anchors
+    for anchor in all_anchors:
         if anchor.count > len(rows):
             missing = anchor.count - len(rows)
             cut = "the last one is missing" if missing == 1 else f"the last {missing} are missing"

@@ -286,9 +286,10 @@ def reduce_flow(answer: Any) -> dict[int, float]:
         rates: dict[int, float] = {}
         for kind in ("read", "write"):
             given = flows.get(f"{unit}-{kind}-rate")
-            for store, rate in given.items() if isinstance(given, Mapping) else ():
-                if str(store).isdecimal() and isinstance(rate, (int, float)) and is_in_counter_range(rate):
-                    rates[int(store)] = rates.get(int(store), 0.0) + rate
+            if isinstance(given, Mapping):
+                for store, rate in given.items():
+                    if str(store).isdecimal() and isinstance(rate, (int, float)) and is_in_counter_range(rate):
+                        rates[int(store)] = rates.get(int(store), 0.0) + rate
         if any(rates.values()):
             return rates
     return {}
@@ -298,8 +299,11 @@ def reduce_labels(answer: Any) -> dict[int, dict[str, str]]:
     """Reduce `/stores` to the labels of each store by its id; empty for any other answer."""
     rows = answer.get("stores") if isinstance(answer, Mapping) else None
     found: dict[int, dict[str, str]] = {}
-    for row in rows[: caps.MAX_STORES] if isinstance(rows, list) else ():
-        store = row.get("store") if isinstance(row, Mapping) else None
-        if isinstance(store, Mapping) and isinstance(store.get("id"), int):
-            found[store["id"]] = {str(x.get("key"))[:100]: str(x.get("value"))[:100] for x in _read_labels(store)[:50]}
+    if isinstance(rows, list):
+        for row in rows[: caps.MAX_STORES]:
+            store = row.get("store") if isinstance(row, Mapping) else None
+            if isinstance(store, Mapping) and isinstance(store.get("id"), int):
+                found[store["id"]] = {
+                    str(x.get("key"))[:100]: str(x.get("value"))[:100] for x in _read_labels(store)[:50]
+                }
     return found

@@ -145,10 +145,11 @@ def _parse_json(line: str) -> tuple[SummaryRow, ...]:
     except ValueError:
         return ()
     found: list[SummaryRow] = []
-    for item in items[:MAX_ROWS] if isinstance(items, list) else ():
-        if isinstance(item, Mapping):
-            fields = {str(k).lower(): v for k, v in item.items()}
-            found += _wrap_row(_build_row(str(fields.get("operation", "")), fields))
+    if isinstance(items, list):
+        for item in items[:MAX_ROWS]:
+            if isinstance(item, Mapping):
+                fields = {str(k).lower(): v for k, v in item.items()}
+                found += _wrap_row(_build_row(str(fields.get("operation", "")), fields))
     return tuple(found)
 
 

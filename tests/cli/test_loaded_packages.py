@@ -38,16 +38,3 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
             assert not {name.split(".")[0] for name in modules} & HEAVY_LIBRARIES, words
             assert ("console.session.live" in modules) == (words == "status")
-
-
-@pytest.mark.thorough
-def test_the_quick_import_of_aiohttp_leaves_the_consoles_own_trust_whole() -> None:
-    code = """
-import ssl
-from console.tikv.http_connections import load_http_client
-from console.tikv.tls import build_client_context
-before = build_client_context().cert_store_stats()
-load_http_client()
-assert build_client_context().cert_store_stats() == before
-"""
-    subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)

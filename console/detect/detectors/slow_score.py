@@ -54,8 +54,9 @@ class SlowScoreDetector(Detector):
         for name, pd in fresh:
             is_first = name not in self._slow_links
             scores = {peer: score for peer, score in pd.network_scores.items() if names.get(peer, name) != name}
-            for peer in () if is_first else scores:  # PD lists no score for a link that is healthy
-                self._scores.setdefault((name, peer), (1, -math.inf))
+            if not is_first:  # PD lists no score for a link that is healthy
+                for peer in scores:
+                    self._scores.setdefault((name, peer), (1, -math.inf))
             slow = (p for p, score in scores.items() if self._has_risen((name, p), score, pd.at) and score >= MIN_SCORE)
             self._slow_links[name] = {frozenset((name, names[peer])) for peer in slow}
         links = set[Link]().union(*self._slow_links.values())

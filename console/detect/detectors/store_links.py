@@ -47,8 +47,9 @@ class StoreLinksDetector(Detector):
                 ledger.report(Symptom.PD_LOST, name, find_middle(m))
             else:
                 ledger.clear(Symptom.PD_LOST, name, find_middle(m))
-        for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW) if scraped else ():
-            self._evaluate_links(symptom, find_middle(scraped[-1][1]), cluster, ledger)
+        if scraped:
+            for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW):
+                self._evaluate_links(symptom, find_middle(scraped[-1][1]), cluster, ledger)
 
     def _find_bad_links(self, name: str, m: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
         peers = (key.removeprefix("net_n/") for key in m.rates if key.startswith("net_n/"))
@@ -83,9 +84,10 @@ class StoreLinksDetector(Detector):
         centre = find_common_store(links, cluster.stores) if sum(map(bool, bad.values())) > 1 else None
         if centre is not None:
             ledger.report(symptom, centre, t)
-        for name in cluster.stores if ledger.active else ():
-            if name != centre and sum(name in link for link in links) <= (0 if bad.get(name) else 1):
-                ledger.clear(symptom, name, t)
+        if ledger.active:
+            for name in cluster.stores:
+                if name != centre and sum(name in link for link in links) <= (0 if bad.get(name) else 1):
+                    ledger.clear(symptom, name, t)
 
 
 def find_common_store(links: set[Link], stores: Collection[str]) -> str | None:

@@ -244,7 +244,8 @@ class ModelClient:
         is_local = self.settings.is_local
         gap_s = self.settings.gap_s
         add_event = message.add_chat_event if is_local else message.add_event
-        async with contextlib.aclosing((self._read_chat if is_local else self._read_messages)(sent)) as events:
+        read_events = self._read_chat if is_local else self._read_messages
+        async with contextlib.aclosing(read_events(sent)) as events:
             while True:
                 try:
                     # A local server is silent while it reads the request, which can take minutes on a CPU, and

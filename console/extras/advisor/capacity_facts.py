@@ -114,9 +114,14 @@ async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
     found = None
     for run in kept:
         loads = run.facts.get("loads")
-        for load in loads if isinstance(loads, list) else ():
-            if isinstance(load, dict) and load.get("percent") is None and isinstance(load.get("reached"), (int, float)):
-                found = float(load["reached"]), run.id
+        if isinstance(loads, list):
+            for load in loads:
+                if (
+                    isinstance(load, dict)
+                    and load.get("percent") is None
+                    and isinstance(load.get("reached"), (int, float))
+                ):
+                    found = float(load["reached"]), run.id
     return found
 
 

@@ -246,9 +246,10 @@ def _read_examples() -> Iterable[Example]:
         for topic, found in _read_table(path).items():
             details = found if isinstance(found, dict) else {"": found}
             yield from (Example(text, topic, detail) for detail, texts in details.items() for text in texts)
-            for start in details if topic == PAGE_TOPIC else ():
-                wordings = {w for h in headings if h.startswith(start) for w in (h, *h.split(", "))}
-                yield from (Example(text, topic, start) for text in sorted(wordings))
+            if topic == PAGE_TOPIC:
+                for start in details:
+                    wordings = {w for h in headings if h.startswith(start) for w in (h, *h.split(", "))}
+                    yield from (Example(text, topic, start) for text in sorted(wordings))
 
 
 def _read_headings() -> list[str]:

@@ -174,11 +174,12 @@ def _split_page(page: str, text: str) -> Iterator[Section]:
     for mark, end in zip(marks, ends, strict=True):
         title = mark[1].replace("`", "")
         whole = text[mark.end() : end].strip()
-        for part in (
+        parts = (
             [whole]
             if len(whole) <= MAX_UNSPLIT_LENGTH and "\n| " not in whole
             else _convert_table_rows(_split_parts(whole))
-        ):
+        )
+        for part in parts:
             if _WORD_PATTERN.search(part) and not part.startswith("!["):
                 yield Section(f"{page}: {title}", title, part)
 

@@ -110,7 +110,8 @@ class FieldLedger:
         if key in self._settled or value in _EMPTY_VALUES:
             return
         if key in self._opened and isinstance(value, (Mapping, list)):
-            for inner, item in value.items() if isinstance(value, Mapping) else enumerate(value):
+            entries = value.items() if isinstance(value, Mapping) else enumerate(value)
+            for inner, item in entries:
                 self.report_unsettled(FieldPlace(place.document, f"{place.path}/{inner}".lstrip("/")), item, str(inner))
         elif str(value).lower() in NEUTRAL_VALUES.get(name, ()):
             self.ignored_names[name] = None

@@ -219,9 +219,10 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
         return True
     schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
     stored = schedule.get("schedulers-v2") if isinstance(schedule, dict) else None
-    for entry in stored if isinstance(stored, list) else ():
-        if isinstance(entry, dict) and f"{entry.get('type')}-scheduler" == scheduler and not entry.get("disable"):
-            raise PlatformError(f"PD has stored {scheduler} and has not started it yet", retryable=True)
+    if isinstance(stored, list):
+        for entry in stored:
+            if isinstance(entry, dict) and f"{entry.get('type')}-scheduler" == scheduler and not entry.get("disable"):
+                raise PlatformError(f"PD has stored {scheduler} and has not started it yet", retryable=True)
     return False
 
 

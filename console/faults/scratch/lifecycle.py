@@ -49,7 +49,8 @@ async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) ->
     """Return the record of a new lab, and change nothing. Raises PlatformError with what each platform lacks."""
     reasons = []
     # The default platform comes last: it would download what another one may have installed.
-    for platform in [request.platform] if request.platform else reversed(list_platform_names()):
+    candidates = [request.platform] if request.platform else reversed(list_platform_names())
+    for platform in candidates:
         host = load_platform(platform).scratch_host
         if host is None:
             continue

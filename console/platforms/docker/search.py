@@ -124,7 +124,8 @@ def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], name
         if projects_allowed
         else ""
     )
-    raise (OpenError if named else NoClusterError)(
+    error_type = OpenError if named else NoClusterError
+    raise error_type(
         f"no project with TiKV or PD containers runs on this engine{others}; `chaos-console up` starts one"
     )
 

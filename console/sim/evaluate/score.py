@@ -347,24 +347,25 @@ def calculate_poisson_bound(n: int) -> float:
 def summarize_baselines(flights: Sequence[FlightResult]) -> dict[str, BaselineFigures]:
     """Calculate the figures of the baselines on the same flights."""
     out: dict[str, BaselineFigures] = {}
-    for name in flights[0].baselines if flights else ():
-        faulty = [f for f in flights if f.case.faults]
-        guesses = [(f, f.baselines[name]) for f in faulty]
-        right = [(_is_correct_fault(g.fault, f.case.faults), g.component == f.target) for f, g in guesses]
-        expected = [f for f in faulty if not f.case.control]
-        quiet = [f for f in flights if not f.case.faults]
-        detected = [f for f in expected if f.baselines[name].alarm_s is not None]
-        alarms = sum(f.baselines[name].earlier_alarms for f in flights) + sum(
-            f.baselines[name].alarm_s is not None for f in quiet
-        )
-        out[name] = {
-            "recall": _calculate_share(len(detected), len(expected)),
-            "precision": _calculate_share(len(detected), len(detected) + alarms),
-            "fault_top1": _calculate_true_share(fault for fault, _ in right),
-            "component_top1": _calculate_true_share(component for _, component in right),
-            "both_top1": _calculate_true_share(fault and component for fault, component in right),
-            "time_to_detect_s": _summarize_values(
-                [math.inf if (at := f.baselines[name].alarm_s) is None else at for f in expected]
-            ),
-        }
+    if flights:
+        for name in flights[0].baselines:
+            faulty = [f for f in flights if f.case.faults]
+            guesses = [(f, f.baselines[name]) for f in faulty]
+            right = [(_is_correct_fault(g.fault, f.case.faults), g.component == f.target) for f, g in guesses]
+            expected = [f for f in faulty if not f.case.control]
+            quiet = [f for f in flights if not f.case.faults]
+            detected = [f for f in expected if f.baselines[name].alarm_s is not None]
+            alarms = sum(f.baselines[name].earlier_alarms for f in flights) + sum(
+                f.baselines[name].alarm_s is not None for f in quiet
+            )
+            out[name] = {
+                "recall": _calculate_share(len(detected), len(expected)),
+                "precision": _calculate_share(len(detected), len(detected) + alarms),
+                "fault_top1": _calculate_true_share(fault for fault, _ in right),
+                "component_top1": _calculate_true_share(component for _, component in right),
+                "both_top1": _calculate_true_share(fault and component for fault, component in right),
+                "time_to_detect_s": _summarize_values(
+                    [math.inf if (at := f.baselines[name].alarm_s) is None else at for f in expected]
+                ),
+            }
     return out

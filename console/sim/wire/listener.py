@@ -93,7 +93,10 @@ class PortListener:
         if state in (PortState.REFUSED, PortState.RESET):
             self._closing = self._loop.call_later(linger_s, self._close_transports)
         for transport in self._list_transports():
-            (transport.resume_reading if state is PortState.OPEN else transport.pause_reading)()
+            if state is PortState.OPEN:
+                transport.resume_reading()
+            else:
+                transport.pause_reading()
         self._state_changed.set()
         self._state_changed = asyncio.Event()
 

@@ -335,16 +335,17 @@ class LogSummary:
 def _was_running(writer: str, lines: list[str], index: int) -> bool:
     """Return whether a writer has logged before its first start, and earlier than the lines of starting up."""
     started = _read_day_seconds(lines[index])
-    for line in lines[max(0, index - MAX_EARLIER_LINES) : index] if started is not None else ():
-        entry = parse_log_line(line)
-        written = _read_day_seconds(line)
-        if (
-            entry.level
-            and written is not None
-            and get_writer(entry) == writer
-            and abs((started or 0) - written) > START_UP_S
-        ):
-            return True
+    if started is not None:
+        for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
+            entry = parse_log_line(line)
+            written = _read_day_seconds(line)
+            if (
+                entry.level
+                and written is not None
+                and get_writer(entry) == writer
+                and abs((started or 0) - written) > START_UP_S
+            ):
+                return True
     return False
 
 

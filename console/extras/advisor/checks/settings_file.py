@@ -41,12 +41,13 @@ def _check_secrets(data: Mapping[str, Any]) -> Iterator[Weakness]:
         if not str(value).startswith(_REFERENCE_PREFIXES) and is_secret_name(str(name)):
             yield Weakness(CRITICAL, f"diagnose.headers.{name}", "the secret is in the file in plain text", remedy)
     routes = data.get("alerts")
-    for route in routes if isinstance(routes, list) else ():
-        to = str(route.get("to") if isinstance(route, Mapping) else "")
-        if _ROUTE_WITH_KEY.match(to):
-            yield Weakness(
-                CRITICAL, "alerts.to", f"the key of {to.partition(':')[0]} is in the file in plain text", remedy
-            )
+    if isinstance(routes, list):
+        for route in routes:
+            to = str(route.get("to") if isinstance(route, Mapping) else "")
+            if _ROUTE_WITH_KEY.match(to):
+                yield Weakness(
+                    CRITICAL, "alerts.to", f"the key of {to.partition(':')[0]} is in the file in plain text", remedy
+                )
 
 
 def _check_safety(data: Mapping[str, Any]) -> Iterator[Weakness]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 
 from console.model.cluster_level import describe_parts, list_open, list_reasons
 from console.model.component import Role, natural_sort_key
@@ -12,6 +11,7 @@ from console.model.diagnosis import Diagnosis, DiagnosisStatus
 from console.model.health_problems import list_notes
 from console.model.incident import Incident
 from console.model.listed_rows import FoundIn, SearchResult
+from console.model.quantity import parse_size
 from console.model.session_api import UnavailableError
 from console.model.ticket import Ticket
 from console.model.view import View
@@ -19,8 +19,6 @@ from console.settings import NO_APPLICATION
 
 from .context import ChatContext, ChatRequest
 
-_SIZE_PATTERN = re.compile(r"([0-9.]{1,20})\s*([KMGTPE]?)i?B")
-_GIB_PER_UNIT = {"": 2.0**-30, "K": 2.0**-20, "M": 2.0**-10, "G": 1.0, "T": 2.0**10, "P": 2.0**20, "E": 2.0**30}
 MAX_ENTRIES = 8
 CHECK_PERIOD_S = 0.2
 MAX_MODEL_WAIT_S = 90.0  # a command has 120 s, and a local model may need more
@@ -38,8 +36,8 @@ def describe_capacity(view: View) -> str:
             continue
         held = f"{pd.regions or 0} regions, {pd.leaders or 0} leaders"
         lines.append(f"{name}: {pd.available or '?'} free of {pd.capacity or '?'}, {held}, {pd.state or 'unknown'}")
-        size = parse_gib(pd.capacity)
-        free = parse_gib(pd.available)
+        size = parse_size(pd.capacity)
+        free = parse_size(pd.available)
         if size is not None and free is not None:
             sizes.append(size)
             used += max(0.0, size - free)
@@ -48,15 +46,6 @@ def describe_capacity(view: View) -> str:
         share = f"{used / remaining_size:.0%}" if remaining_size > 0 else "more than all"
         lines.append(f"Without the largest store, the data would need {share} of the others' space.")
     return "\n".join(lines) or "PD has not reported any store yet."
-
-
-def parse_gib(text: str | None) -> float | None:
-    """Parse a size as PD writes it, as `98.83GiB`; return None for any other text."""
-    found = _SIZE_PATTERN.fullmatch((text or "").strip())
-    try:
-        return float(found[1]) * _GIB_PER_UNIT[found[2]] if found else None
-    except ValueError:
-        return None
 
 
 async def describe_status(context: ChatContext, _: ChatRequest) -> str:

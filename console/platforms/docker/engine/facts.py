@@ -153,14 +153,15 @@ def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> di
     remote engine."""
     reachable: dict[str, tuple[str, int]] = {}
     for port, bindings in ports.items():
-        for binding in bindings if isinstance(bindings, list) else ():
-            number = parse_whole(str(read_mapping(binding).get("HostPort", "")))
-            address = str(read_mapping(binding).get("HostIp", "")) or "0.0.0.0"  # noqa: S104 - what the engine says it bound
-            if number is None or (where.remote and re.match(r"^(127\.|::1$|localhost)", address)):
-                continue
-            if address in ("0.0.0.0", "::"):  # noqa: S104
-                address = _find_engine_host(where)
-            reachable.setdefault(str(port), (address, number))
+        if isinstance(bindings, list):
+            for binding in bindings:
+                number = parse_whole(str(read_mapping(binding).get("HostPort", "")))
+                address = str(read_mapping(binding).get("HostIp", "")) or "0.0.0.0"  # noqa: S104 - what the engine says it bound
+                if number is None or (where.remote and re.match(r"^(127\.|::1$|localhost)", address)):
+                    continue
+                if address in ("0.0.0.0", "::"):  # noqa: S104
+                    address = _find_engine_host(where)
+                reachable.setdefault(str(port), (address, number))
     return reachable
 
 

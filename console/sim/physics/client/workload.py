@@ -254,7 +254,8 @@ class SimWorkload:
             median, sigma, extra = self._get_latency(op, service)
             median += extra * 1e6
             left = n * (1 - TAIL_SHARE)
-            for share, wait in service.stalls if op == "READ" else service.stalls + service.write_stalls:
+            stalls = service.stalls if op == "READ" else service.stalls + service.write_stalls
+            for share, wait in stalls:
                 stalled = min(left, n * share)
                 left -= stalled
                 run.add(op, median + wait * 1e6 / STALL_MEAN, STALL_SIGMA, stalled)
@@ -406,7 +407,8 @@ class SimWorkload:
         error = failed and (self.pd.uses_transactions or not thread.write or not lost)
         if failed:
             self._log_failure(region, error)
-        for name in (f"{op}_ERROR",) if error else (op, "TOTAL"):
+        row_names = (f"{op}_ERROR",) if error else (op, "TOTAL")
+        for name in row_names:
             self.run.get_histogram(name, now).add_one(latency * 1e6)
 
     def _log_failure(self, region: int, error: bool) -> None:

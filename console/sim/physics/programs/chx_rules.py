@@ -37,7 +37,8 @@ def _parse_directions(word: str) -> tuple[Direction, ...]:
 
 def _build_drop_rules(args: Sequence[str]) -> Iterator[Rule]:
     for side in _parse_directions(args[0]):
-        for peer in [None] if args[1] == "all" else args[1].split(","):
+        peers = [None] if args[1] == "all" else args[1].split(",")
+        for peer in peers:
             yield Rule(side, "drop", peer=peer)
 
 

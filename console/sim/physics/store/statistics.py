@@ -128,7 +128,10 @@ class Inspections:
         if not is_linked and key not in self._lost and raft.is_up(source):
             failures = raft.stores[source].counters.unreachable
             failures[target] = failures.get(target, 0) + 1
-        (self._lost.discard if is_linked else self._lost.add)(key)
+        if is_linked:
+            self._lost.discard(key)
+        else:
+            self._lost.add(key)
         self.count[key].set_rate(now, rate)
         self.seconds[key].set_rate(now, rate * rtt)
         middle = math.log(rtt)

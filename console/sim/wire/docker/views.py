@@ -321,17 +321,18 @@ def build_list_entry(world: World, c: SimContainer) -> Json:
 def build_network(world: World, n: Network, detailed: bool) -> Json:
     """Build `GET /networks/x`; an element of the list has no members."""
     members = {}
-    for id_ in sorted(n.members) if detailed else ():
-        c = world.engine.containers.get(id_)
-        if c is not None and n.name in c.endpoints:
-            e = c.endpoints[n.name]
-            members[c.id] = {
-                "Name": c.name,
-                "EndpointID": e.endpoint_id,
-                "MacAddress": e.mac,
-                "IPv4Address": f"{e.address}/24",
-                "IPv6Address": "",
-            }
+    if detailed:
+        for id_ in sorted(n.members):
+            c = world.engine.containers.get(id_)
+            if c is not None and n.name in c.endpoints:
+                e = c.endpoints[n.name]
+                members[c.id] = {
+                    "Name": c.name,
+                    "EndpointID": e.endpoint_id,
+                    "MacAddress": e.mac,
+                    "IPv4Address": f"{e.address}/24",
+                    "IPv6Address": "",
+                }
     config = [{"Subnet": f"{n.subnet}.0/24", "Gateway": n.gateway}] if n.subnet else []
     return {
         "Name": n.name,

@@ -54,8 +54,9 @@ class KubeLists:
             if change.resource == resource and change.version > since and _is_selected(change.object, asked):
                 pipe.put(_format_line(change.kind, _build_value(change, asked)))
 
-        for change in list(self._state.changes) if since else ():
-            queue_change(change)
+        if since:
+            for change in list(self._state.changes):
+                queue_change(change)
         if not since:
             for value in self._state.objects.get(resource, {}).values():
                 queue_change(Change(self._state.version + 1, "ADDED", resource, value))

@@ -7,7 +7,6 @@ import time
 import pytest
 
 from console.extras.watch.chat import slash_commands as command_module
-from console.extras.watch.chat.answers import parse_gib
 from console.extras.watch.chat.context import ChatRequest
 from console.extras.watch.chat.slash_commands import SlashCommands, build_commands
 from console.model.changed_copy import replace
@@ -73,13 +72,6 @@ async def test_capacity_says_what_one_store_less_would_mean() -> None:
     said = await bench.commands.run_command(build_request("capacity"))
     assert "tikv1: 80GiB free of 100GiB" in said
     assert "would need 30% of the others' space" in said
-
-
-@pytest.mark.parametrize(
-    ("text", "size"), [("98.5GiB", 98.5), ("2 TiB", 2048.0), ("512MiB", 0.5), ("", None), (None, None), ("..GiB", None)]
-)
-def test_a_size_as_pd_writes_it(text: str | None, size: float | None) -> None:
-    assert parse_gib(text) == size
 
 
 async def test_docs_say_what_the_system_is_made_of() -> None:
