@@ -35,6 +35,10 @@ _NOT_KNOWN_RAW_BY_WRITER = {
 }
 
 
+class NoConsentError(Exception):
+    """A check or a load must not write to a cluster; the message says why."""
+
+
 def count_ranges(instances: Sequence[InstanceFacts]) -> int:
     """Return the number of key ranges: one for each store."""
     return min(max(sum(c.role is Role.STORE for c in instances), MIN_RANGES), MAX_RANGES)
@@ -51,28 +55,38 @@ async def ask_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: str,
     The id is read first, and proved again by the writer, so all that is tested in between holds for that cluster.
     """
     through_sql = has_sql(instances)
+    cluster_id = ""
+    refusal = ""
     try:
         cluster_id = await request_cluster_id(lab.pd)
     except PlatformError as error:
-        return CheckPreview((), await find_refusal(lab, instances, writer, is_raw=is_raw) or str(error), through_sql)
-    refusal = await find_refusal(lab, instances, writer, is_raw=is_raw)
-    if not refusal and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
-        refusal = f"the consent is for the cluster {lab.cluster_id}, and PD now tells the id {cluster_id}"
+        refusal = str(error)
+    try:
+        await _require_writable(lab, instances, writer, is_raw=is_raw)
+        if cluster_id and lab.cluster_id not in ("", cluster_id) and await lab.find_scratch() is None:
+            raise NoConsentError(
+                f"the consent is for the cluster {lab.cluster_id}, and PD now tells the id {cluster_id}"
+            )
+    except NoConsentError as error:
+        refusal = str(error)
     return CheckPreview((), refusal, through_sql, cluster_id)
 
 
-async def find_refusal(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> str:
-    """Return why the `check` or the `load` must not write to this cluster; empty if it may."""
+async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> None:
+    """Raise NoConsentError if the `check` or the `load` must not write to this cluster."""
     stores = [c for c in instances if c.role is Role.STORE]
     sql_servers = [c for c in instances if c.role is Role.TIDB]
     if not stores and not sql_servers:
-        return "no store is known"
+        raise NoConsentError("no store is known")
     if forbidden := describe_forbidden(instances, [*stores, *sql_servers], lab.missing_permission):
-        return forbidden
+        raise NoConsentError(forbidden)
     if sql_servers:
-        return await _check_sql_servers(lab, sql_servers, writer)
-    is_raw = is_raw or await lab.find_scratch() is not None
-    return await _find_tidb(lab) or _check_clients(instances, is_raw, writer)
+        await _require_sql_server(lab, sql_servers, writer)
+    elif await _has_registered_tidb(lab):
+        raise NoConsentError(_HAS_TIDB)
+    else:
+        is_raw = is_raw or await lab.find_scratch() is not None
+        _require_raw_clients(instances, is_raw, writer)
 
 
 async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest) -> CheckPreview:
@@ -109,27 +123,30 @@ def _list_sql_rows(servers: Sequence[InstanceFacts], request: CheckRequest) -> t
     )
 
 
-async def _check_sql_servers(lab: Lab, servers: Sequence[InstanceFacts], writer: str) -> str:
+async def _require_sql_server(lab: Lab, servers: Sequence[InstanceFacts], writer: str) -> None:
+    first = servers[0]
     if not any(c.running and not c.paused for c in servers):
-        return f"the {writer} needs a TiDB that runs, and {servers[0].service} is {servers[0].state_text}"
-    found = await _find_tidb(lab)
-    return "" if found == _HAS_TIDB else found or f"{servers[0].service} has not registered with this cluster's PD"
+        raise NoConsentError(f"the {writer} needs a TiDB that runs, and {first.service} is {first.state_text}")
+    if not await _has_registered_tidb(lab):
+        raise NoConsentError(f"{first.service} has not registered with this cluster's PD")
 
 
-async def _find_tidb(lab: Lab) -> str:
+async def _has_registered_tidb(lab: Lab) -> bool:
+    """Raises NoConsentError if PD does not say."""
     for prefix in _TIDB_PREFIXES:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
         answer = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
         if not answer.ok or "header" not in read_mapping(answer.body):
-            return f"PD does not say whether a TiDB has registered ({answer.failure})"
+            raise NoConsentError(f"PD does not say whether a TiDB has registered ({answer.failure})")
         if read_list(answer.body.get("kvs")):
-            return _HAS_TIDB
-    return ""
+            return True
+    return False
 
 
-def _check_clients(instances: Sequence[InstanceFacts], is_raw: bool, writer: str) -> str:
+def _require_raw_clients(instances: Sequence[InstanceFacts], is_raw: bool, writer: str) -> None:
     """go-ycsb's driver `tikv` is raw unless its properties say otherwise; those in a file cannot be read."""
     types = {c.service: read_ycsb_properties(c.command).get("tikv.type") for c in instances if c.role is Role.LOAD}
     if transactional := next((name for name, kind in types.items() if kind == "txn"), None):
-        return f"{transactional} uses transactions, and raw writes would damage their data"
-    return "" if is_raw or "raw" in types.values() else _NOT_KNOWN_RAW_BY_WRITER[writer]
+        raise NoConsentError(f"{transactional} uses transactions, and raw writes would damage their data")
+    if not is_raw and "raw" not in types.values():
+        raise NoConsentError(_NOT_KNOWN_RAW_BY_WRITER[writer])

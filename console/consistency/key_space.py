@@ -130,16 +130,18 @@ class KeySpace:
 
     async def _delete_keys(self) -> None:
         config = self._config
-        if self.sql:
-            failure = await self.sql.drop_database(REMOVE_TIMEOUT_S)
-            message = (
-                f"its database {format_database(config.run)} may remain ({failure}); `chaos-console revert` removes it"
-            )
-        else:
-            failure = await keys.remove_keys(self._raw, config.run, config.parts, REMOVE_TIMEOUT_S)
-            message = f"its keys may remain ({failure}); `chaos-console revert` removes them"
-        if failure and not config.simulated_at:
-            raise KeysRemainError(message)
+        try:
+            if self.sql:
+                await self.sql.drop_database(REMOVE_TIMEOUT_S)
+            else:
+                await keys.remove_keys(self._raw, config.run, config.parts, REMOVE_TIMEOUT_S)
+        except keys.RemovalError as error:
+            if config.simulated_at:
+                return
+            what, pronoun = (f"database {format_database(config.run)}", "it") if self.sql else ("keys", "them")
+            raise KeysRemainError(
+                f"its {what} may remain ({error}); `chaos-console revert` removes {pronoun}"
+            ) from error
 
     async def _find_endpoint(self, store: int) -> Endpoint:
         if store not in self._rows:

@@ -22,6 +22,10 @@ RETRY_S = 0.25
 SETTLE_S = 2.0  # a write whose answer never came may still be applied, so keys have to stay away for so long
 
 
+class RemovalError(Exception):
+    """What a check has written may remain; the message says why."""
+
+
 def format_range_start(part: int) -> bytes:
     """Return the first key of a range."""
     return f"{KEY_PREFIX}{part:02}".encode()
@@ -77,8 +81,8 @@ async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], store
         await cluster.ask_pd("POST", "/operators", step)
 
 
-async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> str:
-    """Delete the keys of a check, and read back that they stay away. Returns why some may remain, or an empty text."""
+async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> None:
+    """Delete the keys of a check, and read back that they stay away. Raises RemovalError."""
     deadline = read_loop_time() + timeout_s
     clean_since = None
     failure = "no answer in time"
@@ -90,9 +94,9 @@ async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float)
         elif clean_since is None:
             clean_since = read_loop_time()
         elif read_loop_time() - clean_since >= SETTLE_S:
-            return ""
+            return
         await asyncio.sleep(RETRY_S)
-    return failure
+    raise RemovalError(failure)
 
 
 async def _remove_some(client: RawClient, prefix: bytes) -> str:

@@ -32,7 +32,7 @@ from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import DEADLINE_S, RawResult
 
-from .keys import RETRY_S
+from .keys import RETRY_S, RemovalError
 
 LOGIN_DEADLINE_S = 10.0
 SCHEMA_DEADLINE_S = 90.0  # after the death of a TiDB, changes of the schema wait until its lease of a minute has ended
@@ -106,16 +106,15 @@ class SqlClient:
                 remedy = f"; the user needs all rights on {DATABASE_PREFIX}%" if "denied" in error else ""
                 raise PlatformError(f"{' '.join(statement.split()[:3])} failed ({error}){remedy}")
 
-    async def drop_database(self, timeout_s: float) -> str:
-        """Drop the database. Returns why it may remain, or an empty text."""
+    async def drop_database(self, timeout_s: float) -> None:
+        """Drop the database. Raises RemovalError."""
         deadline = read_loop_time() + timeout_s
         while self._may_exist and (error := await self._change_schema(f"DROP DATABASE IF EXISTS {self._database}")):
             if f": {NO_DATABASE_CODE} " in error:  # an earlier DROP, whose answer was lost, came first
                 break
             if read_loop_time() > deadline or "denied" in error:
-                return error
+                raise RemovalError(error)
             await asyncio.sleep(RETRY_S)
-        return ""
 
     async def _change_schema(self, statement: str) -> str:
         return (await self._run(partial(_request_one, statement=statement), SCHEMA_DEADLINE_S)).error

@@ -26,6 +26,10 @@ EFFECT_TIMEOUT_S = 5.0
 EFFECT_POLL_S = 0.2
 
 
+class NotAppliedError(Exception):
+    """An injection was not applied, or its effect was not read back; the message is one line."""
+
+
 class Applier:
     """The part of an actor that applies injections. The journal has each step before it is taken."""
 
@@ -41,39 +45,46 @@ class Applier:
 
         `is_halted` tells whether the kill switch was pressed since the request was made.
         """
+        errors = list[str]()
+
+        async def apply_one(injection: Injection) -> None:
+            try:
+                await self._apply(kind, injection, is_halted)
+            except NotAppliedError as error:
+                errors.append(str(error))
+
         if not kind.spec.one_by_one:
-            errors = await asyncio.gather(*(self._apply(kind, i, is_halted) for i in injections))
-            return [e for e in errors if e is not None]
+            await asyncio.gather(*map(apply_one, injections))
+            return errors
         for number, injection in enumerate(injections, 1):
-            if error := await self._apply(kind, injection, is_halted):
+            await apply_one(injection)
+            if errors:
                 rest = ", ".join(i.component for i in injections[number:])
-                return [f"{error}; {rest}: left alone" if rest else error]
+                return [f"{errors[0]}; {rest}: left alone"] if rest else errors
         return []
 
-    async def _apply(
-        self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]
-    ) -> str | None:
-        """Return None when the fault is applied and its effect was read back, else the error."""
+    async def _apply(self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]) -> None:
+        """Apply the fault, and read its effect back. Raises NotAppliedError."""
         try:
             await self._check_same_instance(injection)
             lands = read_boot_clock() + MAX_LANDING_S
             injection = await self._registry.move(injection, InjectionEvent.CALL_BEGAN, lands_boot=lands)
             if is_halted():
                 self._registry.put(replace(injection, lands_boot=0.0))
-                return "the kill switch was pressed"
+                raise NotAppliedError("the kill switch was pressed")
             injection, call = await self._call_engine(kind, injection)
             if call.cancelled():
-                return f"{injection.kind} on {injection.component} was cancelled"
+                raise NotAppliedError(f"{injection.kind} on {injection.component} was cancelled")
             call.result()
             injection = await self._advance_state(injection, InjectionEvent.CALL_ANSWERED)
             effect = await self._wait_for_effect(kind, self._lab.at_host(injection.host), read_undo(injection))
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
-            return f"{injection.kind} on {injection.component}: {error or 'the engine did not answer in time'}"
+            reason = error or "the engine did not answer in time"
+            raise NotAppliedError(f"{injection.kind} on {injection.component}: {reason}") from error
         finally:
             self._registry.forget_ended_call(injection.id)
-        return None
 
     async def _check_same_instance(self, injection: Injection) -> None:
         """Check that the instance is still the chosen one: its name may have been reused. Raises TargetGoneError."""

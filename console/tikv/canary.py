@@ -17,6 +17,7 @@ from typing import Protocol
 from .command_line import read_ycsb_properties
 
 RECORD_COUNT = 8
+NOT_WRITTEN = "the canary could not be written"
 _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 
@@ -63,16 +64,13 @@ class Canary:
         keys = [f"{self.prefix}{n}" for n in range(RECORD_COUNT)]
         return {key: hashlib.sha256(key.encode()).hexdigest()[:24] for key in keys}
 
-    async def write(self, access: ClientAccess) -> str:
-        """Write all records and read them back. Returns an empty text, else the reason of the failure."""
-        try:
-            output = await self._run_shell(access, [f"insert {k} field0={v}" for k, v in self.build_records().items()])
-        except CanaryError as error:
-            return f"the canary could not be written: {error}"
-        if " failed " in output:
-            return f"the canary could not be written: {_get_last_line(output)}"
+    async def write(self, access: ClientAccess) -> None:
+        """Write all records and read them back. Raises CanaryError."""
+        inserts = [f"insert {key} field0={value}" for key, value in self.build_records().items()]
+        await self._change_records(access, inserts, NOT_WRITTEN)
         intact, why = await self.read(access)
-        return "" if intact else f"the canary could not be written: {why}"
+        if not intact:
+            raise CanaryError(f"{NOT_WRITTEN}: {why}")
 
     async def read(self, access: ClientAccess) -> tuple[bool | None, str]:
         """Return whether every record is unchanged, and a sentence; None if the client could not be used."""
@@ -89,14 +87,18 @@ class Canary:
             f"{_get_last_line(output)}",
         )
 
-    async def overwrite_record(self, access: ClientAccess) -> str:
-        """Overwrite one record with a value that does not match its checksum. Returns an empty text, else why not."""
+    async def overwrite_record(self, access: ClientAccess) -> None:
+        """Overwrite one record with a value that does not match its checksum. Raises CanaryError."""
         key, value = next(iter(self.build_records().items()))
+        await self._change_records(access, [f"update {key} field0={value[::-1]}"], "the record could not be damaged")
+
+    async def _change_records(self, access: ClientAccess, lines: list[str], failure: str) -> None:
         try:
-            output = await self._run_shell(access, [f"update {key} field0={value[::-1]}"])
+            output = await self._run_shell(access, lines)
         except CanaryError as error:
-            return f"the record could not be damaged: {error}"
-        return f"the record could not be damaged: {_get_last_line(output)}" if " failed " in output else ""
+            raise CanaryError(f"{failure}: {error}") from error
+        if " failed " in output:
+            raise CanaryError(f"{failure}: {_get_last_line(output)}")
 
     async def count_records(self, access: ClientAccess) -> int:
         """Return how many of the records exist, whatever their values are. Raises CanaryError."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 import pytest
@@ -49,7 +50,7 @@ def build_client(*command: str, pd: tuple[str, ...] = ("pd0:2379",)) -> LoadClie
 
 async def test_written_read_and_removed() -> None:
     access, canary = Access(build_client("-p", "tikv.pd=pd0:2379,pd1:2379", "-p", "tikv.type=txn")), Canary()
-    assert await canary.write(access) == ""
+    await canary.write(access)
     assert (await canary.read(access))[0] is True
     await canary.remove(access)
     assert access.stored == {}
@@ -58,7 +59,7 @@ async def test_written_read_and_removed() -> None:
 
 async def test_a_lost_record_is_told() -> None:
     access, canary = Access(build_client()), Canary()
-    assert await canary.write(access) == ""
+    await canary.write(access)
     access.lost = 2
     intact, why = await canary.read(access)
     assert intact is False
@@ -81,7 +82,8 @@ def test_pd_is_where_the_console_knows_it_when_the_command_does_not_say() -> Non
     ],
 )
 async def test_what_cannot_be_asked_is_said(access: Access, why: str) -> None:
-    assert why in await Canary().write(access)
+    with pytest.raises(CanaryError, match=re.escape(why)):
+        await Canary().write(access)
     intact, said = await Canary().read(access)
     assert intact is None
     assert why in said
@@ -90,11 +92,11 @@ async def test_what_cannot_be_asked_is_said(access: Access, why: str) -> None:
 async def test_a_damaged_record_is_found_by_its_checksum_and_written_anew() -> None:
     """The record's checksum reveals the damage."""
     access, canary = Access(build_client()), Canary("r1")
-    assert await canary.write(access) == ""
-    assert await canary.overwrite_record(access) == ""
+    await canary.write(access)
+    await canary.overwrite_record(access)
     assert (await canary.read(access))[0] is False
     assert await canary.count_records(access) == 8
-    assert await canary.write(access) == ""
+    await canary.write(access)
     assert (await canary.read(access))[0] is True
     await canary.remove(access)
     assert await canary.count_records(access) == 0

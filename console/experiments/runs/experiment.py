@@ -51,7 +51,7 @@ from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import Database, audit, runs, started_runs
-from console.tikv.canary import Canary
+from console.tikv.canary import NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
 
 from .evidence import collect_evidence, read_versions
@@ -159,13 +159,15 @@ class SessionContext:
 
     async def write_canary(self) -> tuple[bool | None, str]:
         lab = self._actor.lab
+        failure = ""
         try:
             self._canary_cluster = await request_cluster_id(lab.pd)
-        except PlatformError as error:
-            failure = f"the canary could not be written: {error}"
-        else:
             with expect_cluster(self._canary_cluster):
-                failure = await self._canary.write(LabCanaryAccess(lab))
+                await self._canary.write(LabCanaryAccess(lab))
+        except CanaryError as error:
+            failure = str(error)
+        except PlatformError as error:
+            failure = f"{NOT_WRITTEN}: {error}"
         return (not failure if self._canary.has_client and lab.can_execute else None), failure
 
     async def read_canary(self) -> tuple[bool | None, str]:

@@ -116,11 +116,11 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
     async def apply(self, lab: DockerLab, undo: MarkedUndo) -> None:
         canary = Canary(undo["id"])
         access = LabCanaryAccess(lab)
-        error = await canary.write(access)
-        if not error:
-            error = await canary.overwrite_record(access)
-        if error:
-            raise EngineError(error)
+        try:
+            await canary.write(access)
+            await canary.overwrite_record(access)
+        except CanaryError as error:
+            raise EngineError(str(error)) from error
 
     async def check_effect(self, lab: DockerLab, undo: MarkedUndo) -> str:
         intact, message = await Canary(undo["id"]).read(LabCanaryAccess(lab))
@@ -134,9 +134,10 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         access = LabCanaryAccess(lab)
         if await self._count_records(lab, undo) == 0:
             return
-        error = await canary.write(access)
-        if error:
-            raise EngineError(error)
+        try:
+            await canary.write(access)
+        except CanaryError as error:
+            raise EngineError(str(error)) from error
         await canary.remove(access)
 
     async def verify(self, lab: DockerLab, undo: MarkedUndo) -> list[Check]:
