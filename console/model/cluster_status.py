@@ -28,7 +28,7 @@ from .component_status import (
 )
 from .consistency import Verdict
 from .diagnosis import SEVERITIES, Diagnosis
-from .fault import InjectionState
+from .fault import Injection
 from .incident import Incident
 from .region_health import RegionHealth, evaluate_regions
 from .text import format_duration
@@ -144,12 +144,16 @@ def _list_open_causes(view: View) -> tuple[OpenCause, ...]:
             is_reverted = reverted <= view.now and all((f.again or f.seen) <= reverted for f in incident.facts)
             injection = view.causes.get(incident.id)
             # A restart is over with its call, and the console only waits for the server's return.
-            is_lasting = injection is not None and injection.state is not InjectionState.APPLIED
+            is_lasting = injection is not None and not _is_momentary(injection)
             is_in_force = is_lasting and reverted > view.now
             causes.append(
                 OpenCause(incident, view.verdicts[incident.id], reverted if is_reverted else None, is_in_force)
             )
     return tuple(causes)
+
+
+def _is_momentary(injection: Injection) -> bool:
+    return injection.kind in FAULTS and FAULTS[injection.kind].momentary
 
 
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:

@@ -66,6 +66,8 @@ class Timeline:
         self._engine_warnings: dict[str, float] = {}  # the time of the engine's latest bad news, by component
         self._first_signs: dict[str, TimelineEvent] = {}  # the latest line that opened an incident, by component
         self._loss: Loss | None = None  # that clients suffer now
+        self._stall_t = 0.0  # of the latest line about a stall
+        self._return_line: TimelineEvent | None = None  # about the end of that stall
         self._clients_t = 0.0  # of the latest count of what clients got
         self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
         self._injection_lines: dict[str, TimelineEvent] = {}  # by injection
@@ -159,7 +161,12 @@ class Timeline:
         before = self._loss
         loss = self._loss = series.present_loss
         if loss is not None and loss.stall.has_happened:
-            if before is None or not before.stall.has_happened:
+            if self._return_line is not None and loss.began <= self._stall_t:
+                self._remove_line(self._return_line, self._return_line.t)  # the stall goes on after a short return
+                self._return_line = None
+            elif before is None or not before.stall.has_happened:
+                self._stall_t = t
+                self._return_line = None
                 self._remove_line(self._client_sign, t)
                 self.add_event(t, "clients", f"{who} stall", "bad")
         elif loss is not None:
@@ -168,7 +175,8 @@ class Timeline:
         elif before is not None and series.losses and series.losses[-1].ended < series.intervals[-1].t:
             stall = series.losses[-1].stall
             if stall.has_happened:
-                self.add_event(t, "clients", f"{who} are served again after {format_duration(stall.longest_s)}", "good")
+                text = f"{who} are served again after {format_duration(stall.longest_s)}"
+                self._return_line = self.add_event(t, "clients", text, "good")
             else:
                 self.add_event(t, "clients", f"{who} are at full speed again", "good")
 

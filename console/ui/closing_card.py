@@ -166,7 +166,8 @@ class ClosingCard:
         ordered = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
         if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered)):
             facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {SILENT_END}")))
-        return facts or [("crashes", "none was seen" if cluster.instances else "not visible from PD alone")]
+        none_seen = "none beside the injected faults" if ordered else "none was seen"
+        return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
         """Return the verdict of each check, with the faults that it covered and the way in which it read."""

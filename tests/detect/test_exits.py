@@ -89,4 +89,4 @@ def test_an_end_without_a_status_is_not_surely_a_kill() -> None:
     assert diagnosed.diagnosis.narrative.startswith("tikv1 ended without a shutdown")
     assert "not excluded: tikv1" in format_card(pipeline)
     injected = Timer("kill tikv1", ENDED, injection="a", kind="kill", incident=diagnosed.incident.id)
-    assert "none was seen" in format_card(pipeline, injected)
+    assert "none beside the injected faults" in format_card(pipeline, injected)

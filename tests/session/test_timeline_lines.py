@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from console.model.cluster_status import build_cluster_status
 from tests.ui.playing import play
 
 
@@ -23,3 +24,10 @@ def test_a_long_injection_has_its_line_from_its_beginning_and_has_it_once() -> N
     for view in (view for view in views if view.timer is not None):
         assert sum(event.text.startswith("crash-loop on tikv1") for event in view.timeline) == 1
     assert any("for at most" in event.text for event in views[-1].timeline)
+
+
+@pytest.mark.thorough
+def test_a_stall_that_goes_on_after_a_short_return_is_one_stall() -> None:
+    for view in play(4, "crash-loop tikv1", 45):
+        series = build_cluster_status(view).series
+        assert sum(event.text == "clients stall" for event in view.timeline) <= len(series.losses)

@@ -17,7 +17,7 @@ from console.model.diagnosis import (
     format_confidence,
     remove_delay,
 )
-from console.model.fault import Injection
+from console.model.fault import Injection, InjectionState
 from console.model.text import clean_block, format_duration
 from console.model.view import View
 from console.model.vocabulary import FaultWord
@@ -395,7 +395,7 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
         return []
     label = line(("action", "head"))
     if cause is not None:
-        if view.playback is not None:
+        if view.playback is not None or cause.state is InjectionState.REVERTING:
             return []
         if view.read_only:
             return [EMPTY_LINE, *_wrap_paragraph("Revert this injected fault where it was injected.", columns)]
