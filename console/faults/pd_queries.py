@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Coroutine
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from console.model.cluster_level import DEFAULT_REPLICAS
 from console.model.component import Role
@@ -11,16 +12,15 @@ from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at
 from console.tikv.pd_answers import AnswerError, find_superseded, reduce_flow, reduce_labels, reduce_stores
+from console.tikv.pd_client import PdClient
 from console.tikv.placement_rules import Placement, parse_placement
 
 from .replica_shortage import ReplicaShortage, find_short_regions
 
-if TYPE_CHECKING:
-    from .lab import Lab
-
 SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
 VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
+T = TypeVar("T")
 
 
 class RegionHolders(NamedTuple):
@@ -30,10 +30,22 @@ class RegionHolders(NamedTuple):
     leader: str | None
 
 
+class QueriedLab(Protocol):
+    """The part of a lab through which PD is asked."""
+
+    pd: PdClient
+
+    async def list_reachable(self) -> list[InstanceFacts]:
+        """Return the instances of all hosts that answer."""
+
+    async def request_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
+        """Return the answer to a question; callers within `keep_s` of the first share it."""
+
+
 class PdQueries:
     """PD's knowledge of one lab, with each store and member named as its component."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: QueriedLab) -> None:
         self._lab = lab
         self._placement = Placement()  # as PD told it last
         self._store_count = 0  # in PD's last list

@@ -1,13 +1,12 @@
-"""The cluster as a whole: its level, whether the console can tell, its readiness, and a list of its parts."""
+"""The cluster as a whole: its level, whether the console can tell, and its readiness."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from .cluster import Cluster, Store
-from .component import SERVER_ROLES, VOTING_ROLES, Role, natural_sort_key
+from .component import SERVER_ROLES, VOTING_ROLES, Role
 from .component_health import (
     MAX_EVENT_DELAY_S,
     Condition,
@@ -22,9 +21,6 @@ from .finite_number import parse_whole
 from .health_problems import HealthProblem, find_health_problems
 from .incident import Incident
 from .vocabulary import Symptom
-
-if TYPE_CHECKING:
-    from .view import View
 
 DEFAULT_REPLICAS = 3
 LOADING_WORDS = "the client is loading"
@@ -82,27 +78,6 @@ def _describe_replicas(cluster: Cluster) -> str:
         return f"the regions have {present:,} of {wanted:,} replicas"
     is_promoting = any("promote" in operator for operator in cluster.operators)
     return "new replicas are becoming voters" if is_promoting or regions.leaderless else ""
-
-
-def describe_parts(view: View) -> str:
-    """Return the system's members, stores and regions, and the faults that work here, as a list."""
-    cluster = view.cluster
-    followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
-    members = [f"{cluster.leader} (leads)", *followers] if cluster.leader else followers
-    lines = [f"PD members: {', '.join(members) or 'none'}"]
-    for name in sorted(cluster.stores, key=natural_sort_key):
-        pd = cluster.stores[name].pd
-        lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
-    lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
-    kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
-    lines.append(f"{build_faults_title(view)}: {kinds or 'none is known'}")
-    return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
-
-
-def build_faults_title(view: View) -> str:
-    """Return the title of the list of faults. A read-only session does not check which of them work."""
-    is_checked = all(e.availability.known for e in view.faults)
-    return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"
 
 
 STALLED_INTERVALS = 3  # intervals in a row without an operation

@@ -5,21 +5,19 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Coroutine
+from typing import Any, Protocol
 
 from console.faults.actor import Actor
 from console.faults.platform import Sweep, describe_sweep, get_platform
 from console.model.fault import DETACHED_OWNER
 from console.model.own_process import calculate_beat_delay
 from console.model.platform import PlatformError
-from console.model.session_events import Noted, Reverted
+from console.model.session_events import Noted, Reverted, SessionEvent
 from console.model.text import pluralize
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
-
-if TYPE_CHECKING:
-    from .live import Session
 
 BEAT_S = 0.5
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
@@ -27,6 +25,22 @@ RENEW_EVERY_S = 5.0  # by the clock, because the beats of a starved console are 
 REFRESH_EVERY_BEATS = 2
 REFRESH_ANYWAY_BEATS = 10  # even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
+
+
+class SupervisedSession(Protocol):
+    """The four calls that the supervisor needs of its session."""
+
+    def now(self) -> float:
+        """Return the session clock in seconds."""
+
+    def emit(self, event: SessionEvent) -> None:
+        """Pass an event to every sink."""
+
+    def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:
+        """Run a task beside the session."""
+
+    def collect_due_reverts(self) -> list[Coroutine[Any, Any, object]]:
+        """Return the reverts that are due now, as coroutines to be started."""
 
 
 def _describe_holder(other: Holder) -> str:
@@ -77,7 +91,7 @@ class LabSupervisor:
         if other is not None:
             raise StorageError(_describe_holder(other))
 
-    async def revert_leftovers(self, session: Session) -> None:
+    async def revert_leftovers(self, session: SupervisedSession) -> None:
         """Revert the injections that the journal still has from consoles that no longer run."""
         if self.journal_error:
             consequence = "nothing new is injected, but injected faults can be reverted"
@@ -98,7 +112,7 @@ class LabSupervisor:
         except (OSError, StorageError) as error:
             self._warn_once(session, f"no watchdog for the remaining injections: {error}")
 
-    async def sweep_leftovers(self, session: Session) -> None:
+    async def sweep_leftovers(self, session: SupervisedSession) -> None:
         """Remove everything that has this console's mark and is in no journal. No other task waits for it."""
         if not self._has_lease:
             return
@@ -118,7 +132,7 @@ class LabSupervisor:
             text = f"{sentence}: either no fault, or one that the damaged journal has lost"
             session.emit(Noted(session.now(), "console", text, "warn"))
 
-    async def keep_sweeping(self, session: Session) -> None:
+    async def keep_sweeping(self, session: SupervisedSession) -> None:
         """Sweep once, then only for this console's helper containers every 30 s, at the cost of one engine call."""
         await self.sweep_leftovers(session)
         lab = self._actor.lab
@@ -131,11 +145,11 @@ class LabSupervisor:
                 continue  # a source and the beat report it already
             self._report_sweep(session, swept)
 
-    def _report_sweep(self, session: Session, swept: Sweep) -> None:
+    def _report_sweep(self, session: SupervisedSession, swept: Sweep) -> None:
         for sentence, failed in describe_sweep(swept):
             session.emit(Noted(session.now(), "revert", sentence, "bad" if failed else "warn"))
 
-    async def run(self, session: Session) -> None:
+    async def run(self, session: SupervisedSession) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
         beat = 0
         renewed_at = time.monotonic()
@@ -154,7 +168,7 @@ class LabSupervisor:
             for work in session.collect_due_reverts():
                 session.start_task(f"revert {next(numbers)}", work)
 
-    def _warn_once(self, session: Session, text: str) -> None:
+    def _warn_once(self, session: SupervisedSession, text: str) -> None:
         if text != self._last_warning:
             self._last_warning = text
             session.emit(Noted(session.now(), "console", text, "warn"))
@@ -167,7 +181,7 @@ class LabSupervisor:
             self._is_outdated = False
             self._last_warning = ""
 
-    async def _renew_lease(self, session: Session) -> None:
+    async def _renew_lease(self, session: SupervisedSession) -> None:
         before = self._write_error
         self._write_error = ""
         try:

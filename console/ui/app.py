@@ -6,46 +6,40 @@ import asyncio
 import contextlib
 import itertools
 import logging
-import os
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import cast
 
 from rich.console import RenderableType
 from textual import on
 from textual.message_pump import MessagePump
-from textual.timer import Timer
 
 from console.extras import load_extra
 from console.log import LOG_FILE
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.own_process import calculate_beat_delay
-from console.model.session_api import Demo, Live, SessionApi, Transport
-from console.model.text import clean_block, clean_line, pluralize
+from console.model.session_api import SessionApi
+from console.model.text import clean_block, clean_line
 from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.overlays.base import Overlay
-from console.ui.screens.base import ConsoleScreen
+from console.ui.screens.base import ConsoleScreen, ScreenApp
 from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE
 
 from . import themes
 from .host import build_blank_view
 from .intent_runner import IntentRunner
-from .keys import Key, Where, build_bindings, build_textual_keymap
+from .keys import Where, build_bindings, build_textual_keymap
 from .kill_path import KillPath
 from .messages import CommandEntered, Intent, Notice
 from .shutdown import CRASH_EXIT_CODE, Shutdown
-from .status_words import explain_read_only
-from .terminal.app import TerminalApp
 from .themes import find_style_sheets
 from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewFeed
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
-NOTICE_DURATION_S = {"info": 5.0, "good": 6.0, "warn": 9.0, "bad": 20.0}
 # The screens that open by name, each imported on first use, so that the first paint waits for none. Textual's own
 # `SCREENS` would keep one instance of each, and these start anew each time they open.
 CORE_SCREENS = {
@@ -79,7 +73,7 @@ def build_terminal_sequence(method: str, text: str) -> str:
     return "\x07" if method == "bell" else ""
 
 
-class ConsoleApp(TerminalApp, inherit_bindings=False):
+class ConsoleApp(ScreenApp, inherit_bindings=False):
     """The full-screen application of the console.
 
     `session` is a running session, or a function that connects to one after the first paint. `revert_by_process` lets
@@ -111,33 +105,29 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         is_ascii: bool = False,
         read_drills: Callable[[], tuple[DrillEntry, ...]] = tuple,
     ) -> None:
-        self.view: View = placeholder or build_blank_view("the cluster")
-        # Textual drops all colours for NO_COLOR only if it believes that the terminal's own colours are wanted.
-        super().__init__(ansi_color=True if os.environ.get("NO_COLOR") else None)
-        self.animation_level = "none"
-        self.session: SessionApi | None = None
-        self.shutdown = Shutdown(close_deadline_s)
-        self.operator: IntentRunner = IntentRunner(self)
+        super().__init__(
+            placeholder or build_blank_view("the cluster"),
+            Shutdown(close_deadline_s),
+            read_only=read_only,
+            revert_by_process=revert_by_process,
+            copied_file=copied_file,
+            on_theme=on_theme,
+        )
+        self.operator = IntentRunner(self, lambda: self.current, self.show_screen)
         self.failure = ""
         self.crash = ""
         self.error_places: set[tuple[object, ...]] = set()  # of the errors that the app has outlived
         self.on_driver: Callable[[], None] = lambda: None  # called once Textual has taken over the terminal
         self._session_source = session
-        self._read_only = read_only
-        self.revert_by_process = revert_by_process
         self._fps = fps
         self.columns = tuple(columns)
         self._notify = notify
         self.is_ascii = is_ascii  # the driver then writes no other characters
         self._kill_path: KillPath | None = None
         self.screenshot_dir = screenshot_dir or Path.cwd()
-        self.copied_file = copied_file
         self._read_drills = read_drills
         self.chosen_drill = ""  # the drill to open once this console has closed
-        self._on_theme = on_theme
         self._feed: ViewFeed | None = None
-        self.notice = ("", "info")  # the message in place of the keys, and its tone
-        self._notice_timer: Timer | None = None
         self.keymap: Mapping[str, str] = keymap or {}
         self.set_keymap(build_textual_keymap(self.keymap))
         for own_theme in themes.ALL_THEMES:
@@ -145,47 +135,6 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         self.theme = themes.choose_theme(theme)
         self._css_variables = self.get_css_variables()
         self.stylesheet.set_variables(self._css_variables)  # the style sheets are read later
-
-    # questions of the screens
-
-    @property
-    def connected(self) -> bool:
-        """True once the app has a session."""
-        return self.session is not None
-
-    @property
-    def live(self) -> Live | None:
-        """The part of the session that acts on the cluster; None before there is a session and for a record."""
-        return self.session.live if self.session is not None else None
-
-    @property
-    def transport(self) -> Transport | None:
-        """The part of the session that controls a replay; None before there is a session and for a live cluster."""
-        return self.session.transport if self.session is not None else None
-
-    @property
-    def demo(self) -> Demo | None:
-        """The guided demo that is running, if any."""
-        return self.session.demo if self.session is not None else None
-
-    @property
-    def read_only(self) -> bool:
-        """True where no fault may be injected: by option, by the session, or because the session is a record."""
-        return self._read_only or self.view.read_only or self.view.playback is not None
-
-    @property
-    def read_only_message(self) -> str:
-        """The message for an operator who presses a fault key in read-only mode."""
-        return explain_read_only(self.view)
-
-    @property
-    def current(self) -> ConsoleScreen:
-        """The screen that is shown."""
-        return cast(ConsoleScreen, self.screen)
-
-    def is_key_enabled(self, key: Key) -> bool:
-        """Return whether a key works: in read-only mode those that change the system do not."""
-        return not (key.fault and self.read_only)
 
     # start
 
@@ -318,20 +267,6 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
             await self.pop_screen()
         self.current.zoom_stores()
 
-    def show_notice(self, text: str, tone: str = "info", *, keep: bool = False) -> None:
-        """Show one message in the footer: for some seconds by its tone, or with `keep` until the next one."""
-        if self._notice_timer is not None:
-            self._notice_timer.stop()
-        self.notice = (clean_line(text, 400), tone)
-        self.current.refresh_chrome()
-        self._notice_timer = None if keep else self.set_timer(NOTICE_DURATION_S.get(tone, 6.0), self.clear_notice)
-
-    def clear_notice(self) -> None:
-        """Show the keys in the footer again."""
-        self.notice = ("", "info")
-        if self.is_running:  # the timer may fire while the app closes
-            self.current.refresh_chrome()
-
     def report_error(self, error: BaseException, source: MessagePump) -> None:
         """Show an error in one line, and log it the first time that its place in the code fails.
 
@@ -387,39 +322,12 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         if not self.copy_marked() and "quit" not in self.keymap:  # who has chosen other keys to quit means these alone
             self.operator.quit()
 
-    def copy_marked(self) -> bool:
-        """Copy what is marked on the screen, and unmark it. Returns False if nothing is marked."""
-        text = self.current.get_selected_text()
-        if not text:
-            return False
-        from .screen_copies import copy_text
-
-        count = pluralize(text.count("\n") + 1, "line")
-        self.show_notice(f"{count} {copy_text(self, text, self.copied_file)}", "good")
-        self.current.clear_selection()
-        return True
-
     def refresh_css(self, animate: bool = True) -> None:
         """Parse the style sheets again for another theme. They were read with the first one."""
         variables = self.get_css_variables()
         if variables != self._css_variables:
             self._css_variables = variables
             super().refresh_css(animate)
-
-    def switch_theme(self) -> None:
-        """Switch to the next theme and save the choice."""
-        self.set_theme(themes.find_next_theme(self.theme))
-
-    def preview_theme(self, name: str) -> None:
-        """Show a theme without saving the choice."""
-        self.theme = themes.choose_theme(name)
-
-    def set_theme(self, name: str) -> None:
-        """Switch to a theme and save the choice."""
-        self.theme = themes.choose_theme(name)
-        if self._on_theme is not None:
-            self._on_theme(name)
-        self.show_notice(f"theme {name}", "info")
 
     # exit
 
@@ -431,10 +339,6 @@ class ConsoleApp(TerminalApp, inherit_bindings=False):
         """Close this console, which reverts its faults; the command line then opens the drill."""
         self.chosen_drill = name
         self.operator.quit()
-
-    def exit_console(self) -> None:
-        """Exit the app; the session is closed already."""
-        self.exit(return_code=self.shutdown.choose_exit_code(None))
 
     def close_and_exit(self, reason: str, code: int) -> None:
         """Close the session because of a signal or a lost terminal, then exit with this code."""

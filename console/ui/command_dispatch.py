@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from .commands import Command, Problem, parse_command
 from .keys import list_command_keys
 from .messages import FilterChanged
+from .screens.base import ScreenApp
 
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
-
-
-CommandHandler = Callable[["ConsoleApp", Command], object]  # an awaitable result is awaited
+CommandHandler = Callable[[ScreenApp, Command], object]  # an awaitable result is awaited
 
 
-async def run_command(app: ConsoleApp, text: str) -> None:
+async def run_command(app: ScreenApp, text: str) -> None:
     """Parse and run a command, or show why that is not possible."""
     command = parse_command(text, app.view)
     if isinstance(command, Problem):
@@ -33,7 +29,7 @@ async def run_command(app: ConsoleApp, text: str) -> None:
         await result
 
 
-async def _open_preview(app: ConsoleApp, command: Command) -> None:
+async def _open_preview(app: ScreenApp, command: Command) -> None:
     from console.ui.overlays.preview import PreviewForm
 
     fault = next(e.fault for e in app.view.faults if e.fault.kind == command.kind)
@@ -41,64 +37,64 @@ async def _open_preview(app: ConsoleApp, command: Command) -> None:
     await app.current.open_overlay(form)
 
 
-async def _arm_console(app: ConsoleApp, command: Command) -> None:
+async def _arm_console(app: ScreenApp, command: Command) -> None:
     if command.text:
         app.operator.arm(command.text)
     else:
         await app.current.action_arm()
 
 
-def _select_theme(app: ConsoleApp, command: Command) -> None:
+def _select_theme(app: ScreenApp, command: Command) -> None:
     if command.text:
         app.set_theme(command.text)
     else:
         app.switch_theme()
 
 
-def _add_note(app: ConsoleApp, command: Command) -> None:
+def _add_note(app: ScreenApp, command: Command) -> None:
     if app.session is not None:
         app.session.note(command.text)
         app.show_notice("note added to the timeline", "good")
 
 
-def _set_reading(app: ConsoleApp, command: Command) -> None:
+def _set_reading(app: ScreenApp, command: Command) -> None:
     if not command.text:
         app.show_notice("missing word; use: reads on, or reads off", "warn")
     elif app.session is not None:
         app.show_notice(app.session.set_reading(command.text == "on"), "info")
 
 
-def _cancel_diagnosis(app: ConsoleApp, _: Command) -> None:
+def _cancel_diagnosis(app: ScreenApp, _: Command) -> None:
     if not app.operator.cancel_diagnosis():
         app.show_notice("no diagnosis is being written", "info")
 
 
-def _control_replay(app: ConsoleApp, command: Command) -> None:
+def _control_replay(app: ScreenApp, command: Command) -> None:
     if app.transport is None:
         app.show_notice(f"{command.verb} works only in a replay", "warn")
     elif command.number is not None:
         (app.transport.seek if command.verb == "seek" else app.transport.set_speed)(command.number)
 
 
-def _change_chapter(app: ConsoleApp, command: Command) -> None:
+def _change_chapter(app: ScreenApp, command: Command) -> None:
     if app.demo is None:
         app.show_notice(f"{command.verb} works only in a demo", "warn")
     else:
         (app.demo.next_chapter if command.verb == "next" else app.demo.previous_chapter)()
 
 
-def _answer_demo(app: ConsoleApp, command: Command) -> None:
+def _answer_demo(app: ScreenApp, command: Command) -> None:
     app.show_notice("the tutorial asks no question" if app.demo is None else app.demo.answer(command.text), "info")
 
 
-def _abort_demo(app: ConsoleApp, _: Command) -> None:
+def _abort_demo(app: ScreenApp, _: Command) -> None:
     if app.demo is None:
         app.show_notice("no demo is running", "warn")
     else:
         app.operator.abort_demo()
 
 
-def _zoom_pane(app: ConsoleApp, _: Command) -> None:
+def _zoom_pane(app: ScreenApp, _: Command) -> None:
     from console.ui.screens.dashboard import Dashboard
 
     if isinstance(app.current, Dashboard):

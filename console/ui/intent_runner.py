@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 
 from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.own_load import parse_load_request
 from console.model.session_api import Demo, Live, SessionApi
 
+from .base_app import BaseApp
 from .formatting import format_seconds
 from .messages import (
     ArmRequested,
@@ -27,9 +28,7 @@ from .messages import (
     TicketActRequested,
     TicketsChanged,
 )
-
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
+from .overlays.base import OverlayHost
 
 Result = TypeVar("Result")
 PAINT_DEADLINE_S = 0.25
@@ -39,8 +38,10 @@ NOT_CONNECTED = "not connected yet; this console has injected nothing"
 class IntentRunner:
     """The operator's intents, each as a method."""
 
-    def __init__(self, app: ConsoleApp) -> None:
+    def __init__(self, app: BaseApp, get_screen: Callable[[], OverlayHost], show_screen: Callable[[str], None]) -> None:
         self._app = app
+        self._get_screen = get_screen
+        self._show_screen = show_screen
         self._killing = False
         self._leaving = False
         self.kill_requested = False  # the kill switch was pressed before there was a session
@@ -111,7 +112,7 @@ class IntentRunner:
         work = asyncio.create_task(_revert_all(session.live), name="revert all")
         try:
             await self._wait_until_painted()  # show first that the key was noticed: the dialog may take a frame
-            await self._app.current.open_overlay(overlay)
+            await self._get_screen().open_overlay(overlay)
             results = await work
         except Exception:
             overlay.close()  # without results no key would close it
@@ -176,7 +177,7 @@ class IntentRunner:
 
         overlay = QuitOverlay()
         closing = self._app.shutdown.begin("quit")
-        await self._app.current.open_overlay(overlay)
+        await self._get_screen().open_overlay(overlay)
         await closing
         overlay.show_results(self._app.shutdown.results)
         if self._app.shutdown.succeeded:
@@ -195,7 +196,7 @@ class IntentRunner:
         from console.ui.overlays.preview import PreviewForm
 
         preview = await live.preview(request)
-        form = self._app.current.overlay
+        form = self._get_screen().overlay
         if isinstance(form, PreviewForm) and (form.fault.kind, form.target) == (request.kind, request.selector):
             form.show_preview(preview)
 
@@ -210,7 +211,7 @@ class IntentRunner:
         from console.ui.overlays.preview import PreviewForm
 
         result = await live.inject(request)
-        form = self._app.current.overlay
+        form = self._get_screen().overlay
         from_form = isinstance(form, PreviewForm) and form.injecting
         if isinstance(result, Refusal):
             if from_form and isinstance(form, PreviewForm):
@@ -218,7 +219,7 @@ class IntentRunner:
             self._app.show_notice(f"refused: {result.reason}", "warn")
             return
         if from_form:
-            self._app.current.close_overlay()
+            self._get_screen().close_overlay()
         self._app.show_notice(*_describe_injection(result[0]))
 
     def arm(self, reason: str) -> None:
@@ -239,7 +240,7 @@ class IntentRunner:
         check = self._app.view.cluster.consistency
         is_running = check is not None and check.is_running
         if not word and (check is not None or self._app.transport is not None):
-            self._app.show_screen("consistency")
+            self._show_screen("consistency")
         elif (live := self._find_live()) is None:
             return
         elif word in ("stop", "fresh") and not is_running:
@@ -252,10 +253,10 @@ class IntentRunner:
             self._start_worker(self._preview_check(live, CheckRequest(word == "raw", word == "stale")), "preview check")
 
     async def _preview_check(self, live: Live, request: CheckRequest) -> None:
-        from console.ui.screens.consistency import CheckDialog
+        from console.ui.overlays.check import CheckDialog
 
-        dialog = CheckDialog(request)
-        await self._app.current.open_overlay(dialog)
+        dialog = CheckDialog(request, self.start_check)
+        await self._get_screen().open_overlay(dialog)
         dialog.show_preview(await live.check.preview(request))
 
     def start_check(self, request: CheckRequest) -> None:
@@ -281,7 +282,7 @@ class IntentRunner:
 
     async def _change_ticket(self, session: SessionApi, request: TicketActRequested) -> None:
         self._app.show_notice(*await session.lookups.tickets.act(request.ticket, request.act, request.text))
-        self._app.current.post_message(TicketsChanged())
+        self._get_screen().post_message(TicketsChanged())
 
     def toggle_load(self) -> None:
         """Start or stop the workload."""

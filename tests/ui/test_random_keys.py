@@ -15,9 +15,9 @@ from textual.keys import key_to_character
 from console.ui.keys import KEY_TABLE, list_command_keys
 from console.ui.messages import CommandEntered
 from console.ui.overlays.base import Overlay
+from console.ui.overlays.check import CheckDialog
 from console.ui.panes.faults import Faults
 from console.ui.screens.audit import AuditScreen
-from console.ui.screens.consistency import CheckDialog
 from console.ui.screens.dashboard import Dashboard
 from console.ui.terminal.error_boundary import ErrorBoundary
 from tests.marks import parametrize_first_quick

@@ -4,31 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from console.sim.physics.client.pd_client import PdConnection
-from console.sim.physics.client.routes import Routes
-from console.sim.physics.client.workload import SimWorkload
 from console.sim.physics.client.ycsb_process import LoadProcess
-from console.sim.physics.engine.calls import EngineCalls
 from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
-from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.engine.execs import ExecRegistry
-from console.sim.physics.engine.networks import NetworkCalls, build_mac_address, list_addresses
+from console.sim.physics.engine.networks import build_mac_address, list_addresses
 from console.sim.physics.engine.usage import ContainerUsage
-from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
-from console.sim.physics.network.fabric import Fabric
+from console.sim.physics.kernel.kernel import PlantedBug
+from console.sim.physics.machine import Machine
 from console.sim.physics.network.netns import Netns
 from console.sim.physics.panics import plant_snapshot_panic
-from console.sim.physics.pd.cluster import PdCluster
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.programs.chx import run_chx
-from console.sim.physics.programs.chx_rules import parse_throttle
 from console.sim.physics.programs.commands import build_standard_programs
 from console.sim.physics.programs.helper import HelperProcess
-from console.sim.physics.programs.program import Program
-from console.sim.physics.store.raft import Raft
-from console.sim.physics.store.raw_data import RawData
 from console.sim.physics.store.region import Region
-from console.sim.physics.store.service import ServiceModel
 from console.sim.physics.store.snapshots import Snapshots
 from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
@@ -40,44 +29,16 @@ from .store.region import find_split_keys
 MAX_PROMPT_STORES = 100  # with more, the figures of the load are updated once a second
 
 
-class World:
+class World(Machine):
     """A whole cluster. The same spec and the same commands at the same times give the same world, event for event.
 
     `advance(to)` moves time; everything else is a command, or a question about the present.
     """
 
     def __init__(self, spec: ClusterSpec | None = None) -> None:
-        self.spec = spec or ClusterSpec()
-        self.kernel = SimKernel(self.spec)
-        self.engine = SimEngine(self.kernel)
-        self.calls = EngineCalls(self.engine)
-        self.network_calls = NetworkCalls(self.engine)
-        self.fabric = Fabric(self.engine)
-        self.stores: dict[int, StoreNode] = {}
-        self.raft = Raft(self.kernel, self.fabric, self.stores)
-        self.raw = RawData(self.kernel, self.raft)
-        self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
-        self.usages: dict[str, ContainerUsage] = {}
-        self.programs: dict[str, Program] = {**build_standard_programs(), "chx": run_chx}
-        self.files: dict[str, dict[str, int]] = {}  # volume or container id -> path -> bytes
-        self.records: dict[str, dict[str, str]] = {}  # records written by hand through the store protocol
-        self.control_files: dict[str, str] = {}  # the last text written to each control group file
-        self.calls.is_disk_held = lambda: any(self.control_files.values())
+        super().__init__(spec or ClusterSpec())
+        self.programs.update(build_standard_programs(), chx=run_chx)
         self.execs = ExecRegistry(self)
-        self.load = LoadProcess(self.kernel, self.engine)
-        self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)
-        self.workload = SimWorkload(
-            self.kernel,
-            self.raft,
-            self.routes,
-            ServiceModel(self.spec, self.fabric, self.raft),
-            PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
-            self.usages,
-            lambda: self.load.container,
-            self.load.write_log,
-        )
-        self.load.workload = self.workload
-        self.load.pd = self.pd
         self.inspections = Inspections()
         self.pd.stores.list_link_scores = lambda store: self.inspections.list_scores(store, self.now)
         self.kernel.counter_updaters.append(self.workload.catch_up)
@@ -128,14 +89,6 @@ class World:
                 return container
         return self.engine.find_container(ref)
 
-    def find_store(self, container: SimContainer) -> StoreNode | None:
-        """Return the store that runs in a container, or whose volumes a helper container shares, or None."""
-        owner = self.engine.containers.get(container.volumes_from or container.shares_netns_of, container)
-        if isinstance(owner.process, StoreNode):
-            return owner.process
-        shared = set(container.volumes.values())
-        return next((n for n in self.stores.values() if shared & set(n.container.volumes.values())), None)
-
     # -- making containers -------------------------------------------------------------------------------------------
 
     def create_container(
@@ -180,88 +133,12 @@ class World:
         """Find a network by name or id. Raises EngineRefusalError 404."""
         return self.engine.find_network(name)
 
-    # -- files -----------------------------------------------------------------------------------------------------
-
-    def _locate_file(self, container: SimContainer, path: str) -> tuple[str, str]:
-        """Return the volume that holds a path of a container, and the path on it; without a volume, the container's own
-        layer."""
-        owner = self.engine.containers.get(container.volumes_from, container)
-        for place, volume in owner.volumes.items():
-            if path.startswith(f"{place}/"):
-                return volume, path.removeprefix(place)
-        return owner.id, path
-
-    def write_file(self, container: SimContainer, path: str, size: int) -> None:
-        """Create a file of `size` bytes on the container's disk."""
-        disk, path = self._locate_file(container, path)
-        files = self.files.setdefault(disk, {})
-        node = self.find_store(container)
-        if node is not None:
-            node.set_disk(filler=node.disk.filler + size - files.get(path, 0))
-        files[path] = size
-
-    def has_file(self, container: SimContainer, path: str) -> bool:
-        """Return whether the file exists."""
-        disk, path = self._locate_file(container, path)
-        return path in self.files.get(disk, {})
-
-    def list_files(self, container: SimContainer, folder: str) -> list[str]:
-        """List the names of the files that were created in a folder, sorted."""
-        disk, inner = self._locate_file(container, f"{folder.rstrip('/')}/")
-        return sorted(p.removeprefix(inner) for p in self.files.get(disk, {}) if p.startswith(inner))
-
-    def remove_file(self, container: SimContainer, path: str) -> bool:
-        """Remove the file; return False if it does not exist."""
-        disk, path = self._locate_file(container, path)
-        files = self.files.get(disk, {})
-        node = self.find_store(container)
-        size = files.pop(path, None)
-        if size is not None and node is not None:
-            node.set_disk(filler=max(0, node.disk.filler - size))
-        return size is not None
-
-    # -- processor and control groups ------------------------------------------------------------------------------
-
-    def burn_cpu(self, container: SimContainer, workers: int) -> Callable[[], None]:
-        """Run busy loops in the control group of the container's target. Returns a function that ends them."""
-        parent = next((c for c in self.engine.containers.values() if c.id in container.cgroup_parent), container)
-        usage = self.usages.get(parent.id)
-        if usage is None:
-            return lambda: None
-        with self.kernel.change():
-            usage.burners += workers
-
-        def stop_burning() -> None:
-            nonlocal workers
-            with self.kernel.change():
-                usage.burners = max(0, usage.burners - workers)
-            workers = 0
-
-        return stop_burning
-
-    def write_control_file(self, file: str, text: str) -> None:
-        """Write to a file of a control group. Only the disk throttle of a store has an effect."""
-        throttle = parse_throttle(file, text)
-        none = throttle is not None and throttle[1] == float("inf")
-        self.control_files[file] = "" if none else text
-        node = next((n for n in self.stores.values() if throttle and n.container.id.startswith(throttle[0])), None)
-        if throttle is not None and node is not None:
-            node.set_disk(write_rate=throttle[1])
-
     # -- faults that have no engine call -----------------------------------------------------------------------------
 
     def crash(self, container: SimContainer, code: int = 137, oom: bool = False) -> None:
         """End the process by itself, or by a kill from the host: no `kill` event is sent, and the restart policy
         applies."""
         self.engine.end_process(container, code, oom)
-
-    def hang_disk(self, container: SimContainer) -> Callable[[], None]:
-        """Hold every sync of the server in a container. Returns a function that lets go."""
-        server = container.process
-        if not isinstance(server, StoreNode | PdMember):
-            return lambda: None
-        server.set_disk(hung=True)
-        return lambda: server.set_disk(hung=False)
 
     # -- updates -----------------------------------------------------------------------------------------------------
 

@@ -2,22 +2,42 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
 from textual.app import ComposeResult
+from textual.message import Message
 from textual.reactive import reactive
 from textual.widget import Widget
 
 from console.model.view import View
+from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing, Row
 
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
-    from console.ui.screens.base import ConsoleScreen
+
+class OverlayHost(Protocol):
+    """The screen under a dialog."""
+
+    overlay: Overlay | None
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether the screen is closed."""
+
+    async def open_overlay(self, overlay: Overlay) -> None:
+        """Show a dialog in place of an open one."""
+
+    def close_overlay(self) -> None:
+        """Close the dialog."""
+
+    def refresh_chrome(self) -> None:
+        """Update header and footer."""
+
+    def post_message(self, message: Message) -> bool:
+        """Post a message that outlives the dialog."""
 
 
 class Sheet(Listing):
@@ -50,7 +70,7 @@ class Overlay(ErrorBoundary):
     columns = 76  # maximum width in cells
     rows = 0  # maximum height in rows; 0: as high as the content
     docked = False  # whether it lies at the bottom of the screen, over the whole width
-    host: ConsoleScreen  # the screen under the dialog, which sets this when it opens the dialog
+    host: OverlayHost  # the screen under the dialog, which sets this when it opens the dialog
 
     def __init__(self, *, id: str | None = None) -> None:  # noqa: A002
         super().__init__(id=id, classes="overlay")
@@ -62,9 +82,9 @@ class Overlay(ErrorBoundary):
         return True
 
     @property
-    def console(self) -> ConsoleApp:
+    def console(self) -> BaseApp:
         """The app, with the interface that dialogs use."""
-        return cast("ConsoleApp", self.app)
+        return cast(BaseApp, self.app)
 
     @property
     def is_open(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from console.model.cluster_level import list_reasons
 from console.model.cluster_status import Impact, build_cluster_status
@@ -21,6 +21,7 @@ from console.model.fault import Injection, InjectionState
 from console.model.text import clean_block, format_duration
 from console.model.view import View
 from console.model.vocabulary import FaultWord
+from console.ui.base_app import BaseApp
 from console.ui.formatting import format_count, format_seconds
 from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
@@ -29,10 +30,6 @@ from console.ui.widgets.listing import Row
 
 from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections
-
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
-
 
 _STATUS_WORDS = {
     DiagnosisStatus.STREAMING: ("streaming", "accent"),
@@ -202,7 +199,7 @@ class DiagnosisView(Pane):
         diagnosis = find_open_diagnosis(self.view)
         commands = diagnosis.commands if diagnosis is not None and not diagnosis.is_over else ()
         if commands:
-            message = copy_text(self.app, "\n".join(commands), cast("ConsoleApp", self.app).copied_file)
+            message = copy_text(self.app, "\n".join(commands), cast(BaseApp, self.app).copied_file)
             self.post_message(Notice(message, "good"))
         else:
             self.post_message(Notice("no commands to copy", "info"))

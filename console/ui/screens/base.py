@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, ClassVar, cast
+from abc import abstractmethod
+from collections.abc import Mapping
+from pathlib import Path
+from typing import ClassVar, cast
 
 from textual import events, on
 from textual.app import ComposeResult
@@ -11,10 +14,13 @@ from textual.reactive import reactive
 from textual.screen import Screen
 from textual.widget import Widget
 
-from console.model.view import View
+from console.model.view import DrillEntry, View
+from console.ui.base_app import BaseApp
 from console.ui.host import BLANK_VIEW
+from console.ui.intent_runner import IntentRunner
 from console.ui.keys import Key, Where, apply_keymap, build_bindings, find_key, list_keys
 from console.ui.messages import FilterChanged
+from console.ui.overlays.base import Overlay
 from console.ui.styled_text import EMPTY_LINE
 from console.ui.terminal.app import lay_out_now
 from console.ui.terminal.error_boundary import ErrorBoundary
@@ -23,12 +29,60 @@ from console.ui.widgets.board import Board
 from console.ui.widgets.header import Header
 from console.ui.widgets.listing import Listing
 
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
-    from console.ui.overlays.base import Overlay
-
-
 _INPUT_ACTIONS = frozenset({"command", "filter", "search", "ask", "arm"})
+
+
+class ScreenApp(BaseApp, inherit_bindings=False):
+    """The app as screens and commands use it. `ConsoleApp` knows all screens, and implements the ways between them."""
+
+    operator: IntentRunner
+    keymap: Mapping[str, str]
+    screenshot_dir: Path
+    failure: str  # why there is no session
+
+    @property
+    def current(self) -> ConsoleScreen:
+        """The screen that is shown."""
+        return cast(ConsoleScreen, self.screen)
+
+    def refresh_chrome(self) -> None:
+        self.current.refresh_chrome()
+
+    @abstractmethod
+    def connect(self) -> None:
+        """Connect to the session, unless there is one."""
+
+    @abstractmethod
+    def show_screen(self, name: str, initial_row: str = "") -> None:
+        """Open a screen by its name."""
+
+    @abstractmethod
+    def show_help(self, places: tuple[Where, ...]) -> None:
+        """List every key that works in these places."""
+
+    @abstractmethod
+    def show_details(self, component: str, *, only_log: bool = False) -> None:
+        """Show the details of one component, or its log."""
+
+    @abstractmethod
+    async def show_stores(self) -> None:
+        """Show the stores on the whole screen."""
+
+    @abstractmethod
+    def open_search(self, question: str) -> None:
+        """Show the results for these words."""
+
+    @abstractmethod
+    def ask_advisor(self, question: str) -> None:
+        """Show the advisor's answer to a question."""
+
+    @abstractmethod
+    def start_drill(self, name: str) -> None:
+        """Close this console and open a drill."""
+
+    @abstractmethod
+    def list_drills(self) -> tuple[DrillEntry, ...]:
+        """Return the drills that can be started."""
 
 
 class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
@@ -49,9 +103,9 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
         self._focus_before: Widget | None = None
 
     @property
-    def console(self) -> ConsoleApp:
+    def console(self) -> ScreenApp:
         """The app, with the interface that screens use."""
-        return cast("ConsoleApp", self.app)
+        return cast(ScreenApp, self.app)
 
     # for subclasses
 

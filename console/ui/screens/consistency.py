@@ -7,13 +7,11 @@ from itertools import groupby
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.consistency import CheckPreview, CheckRequest, CheckState, Operation, OperationOutcome, format_counts
+from console.model.consistency import CheckState, Operation, OperationOutcome, format_counts
 from console.model.private_text import hide_private
 from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
-from console.ui.messages import Notice
-from console.ui.overlays.base import Overlay
 from console.ui.panes.check_line import DONE_LOOK, LOOK_BY_CELL
 from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, clip, join_parts, line, pad, wrap
@@ -28,54 +26,6 @@ SECONDS_PER_CELL = (0.25, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0)
 MAX_OWN_ZOOM = 2  # beyond a second a cell, the lanes scroll
 AXIS_STEP = 20  # cells between two times
 MIN_CHART_SCREEN_ROWS = 36
-_PENDING_PREVIEW = CheckPreview((("", "asking the cluster…"),))
-
-
-class CheckDialog(Overlay):
-    """The preview of a check; `enter` starts it."""
-
-    columns = 84
-
-    def __init__(self, request: CheckRequest) -> None:
-        super().__init__()
-        self._request = request
-        self._preview = _PENDING_PREVIEW
-        self._is_accepted = False  # `enter` was pressed before the preview had come
-
-    def show_preview(self, preview: CheckPreview) -> None:
-        """Show the session's answer."""
-        self._preview = preview
-        self.refresh_content()
-        if self._is_accepted:
-            self.call_next(self.action_accept)
-
-    def get_title(self) -> str:
-        return "Check whether data is lost"
-
-    def build_rows(self, columns: int) -> list[Row]:
-        refusal = [("✖ refused", self._preview.refusal)] if self._preview.refusal else []
-        return [
-            Row(
-                line(
-                    *pad(line(("" if n else label, "dim")), LABEL_WIDTH),
-                    (part, "bad" if refusal == [(label, text)] else "t"),
-                )
-            )
-            for label, text in (*self._preview.rows, *refusal)
-            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
-        ]
-
-    def build_footer(self) -> Line:
-        start = EMPTY_LINE if self._preview.refusal else line(("enter", "key"), (" start · ", "dim"))
-        return line(*start, ("esc", "key"), (" back", "dim"))
-
-    async def accept(self) -> None:
-        if self._preview is _PENDING_PREVIEW:
-            self._is_accepted = True
-            self.post_message(Notice("the check starts as soon as the cluster has answered; esc cancels", "info"))
-        elif not self._preview.refusal:
-            self.console.operator.start_check(self._request)
-            self.close()
 
 
 def _label(text: str) -> Line:

@@ -7,13 +7,14 @@ Its offsets count the rows of the whole list and the characters of a row.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from rich.segment import Segment
 from textual.geometry import Offset, Region
 from textual.selection import Selection
 from textual.strip import Strip
 
+from console.ui.base_app import BaseApp
 from console.ui.messages import Notice
 from console.ui.styled_text import (
     EMPTY_LINE,
@@ -29,10 +30,6 @@ from console.ui.styled_text import (
 from console.ui.terminal.image import Piece
 
 from .listing import Listing, Row
-
-if TYPE_CHECKING:
-    from console.ui.app import ConsoleApp
-
 
 MAX_COLUMN = 1_000_000  # behind the end of every row
 TEXT_COLUMN = 2  # of a row on the widget, behind the frame and the mark of a selected row
@@ -142,7 +139,7 @@ class LogListing(Listing):
 
     def action_copy(self) -> None:
         """Copy what is marked."""
-        if not cast("ConsoleApp", self.app).copy_marked():
+        if not cast(BaseApp, self.app).copy_marked():
             self.post_message(Notice("nothing is marked: v marks the last line, ↑ and ↓ mark more", "warn"))
 
     def get_selection(self, selection: Selection) -> tuple[str, str] | None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from console.model.cluster_level import describe_parts, list_open, list_reasons
+from console.model.cluster_level import list_open, list_reasons
+from console.model.cluster_parts import describe_parts
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import evaluate_components
 from console.model.diagnosis import Diagnosis, DiagnosisStatus

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.event_queue import SimOperation
-from console.sim.physics.programs.program import NoSuchProgramError, Result, run_program
+from console.sim.physics.machine import Machine, run_program
+from console.sim.physics.programs.program import NoSuchProgramError, Result
 
 from .containers import SimContainer
 from .engine import EngineRefusalError
-
-if TYPE_CHECKING:
-    from console.sim.physics.world import World
 
 MAX_EXECS = 500
 OUTPUT_DELAY_S = 0.04  # measured on a real engine: output 40 ms after the start
@@ -38,7 +35,7 @@ class ExecInstance:
 class ExecRegistry:
     """All exec instances; the oldest ended ones are removed."""
 
-    def __init__(self, machine: World) -> None:
+    def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self._all: dict[str, ExecInstance] = {}
 

@@ -7,22 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.machine import Machine
 from console.sim.physics.network.netns import Netns, Rule
 
 from .chx_rules import DIRECTIONS_BY_WORD, QDISC_BY_FAULT, RULE_BUILDERS, ArgumentsError, build_mark, parse_number
 from .program import Result
 
-if TYPE_CHECKING:
-    from console.sim.physics.world import World
-
 PROBED_ABILITIES = ("iptables", "statistic", "comment", "nfqueue", "python", "strace", "tbf", "netem")
 FILL_FILE_PREFIX = "/fill/.chaos-console-fill-"
 
 
-def run_chx(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def run_chx(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `chx`. `argv[1]` is the command."""
     words = list(argv[1:])
     try:
@@ -39,7 +36,7 @@ def run_chx(machine: World, container: SimContainer, argv: Sequence[str]) -> Res
 # -- commands -------------------------------------------------------------------------------------------------------
 
 
-def _hold_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
+def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 3:
         raise ArgumentsError("hold ID SECONDS FAULT ARGS")
     id_ = words[0]
@@ -72,7 +69,7 @@ def _hold_fault(machine: World, container: SimContainer, words: Sequence[str]) -
 
 
 def _apply_fault(
-    machine: World, container: SimContainer, netns: Netns, id_: str, fault: str, args: list[str]
+    machine: Machine, container: SimContainer, netns: Netns, id_: str, fault: str, args: list[str]
 ) -> Callable[[], None]:
     """Apply the fault. Returns a function that ends the effects of the process itself."""
     if fault in RULE_BUILDERS:
@@ -111,7 +108,7 @@ def _do_nothing() -> None:
 class _Flap:
     """Disconnects and reconnects in turn until stopped."""
 
-    def __init__(self, machine: World, netns: Netns, id_: str, on: float, off: float) -> None:
+    def __init__(self, machine: Machine, netns: Netns, id_: str, on: float, off: float) -> None:
         self.machine = machine
         self.netns = netns
         self.id = id_
@@ -138,7 +135,7 @@ class _Flap:
         self._stopped = True
 
 
-def _fill_disk(machine: World, container: SimContainer, id_: str, args: list[str]) -> None:
+def _fill_disk(machine: Machine, container: SimContainer, id_: str, args: list[str]) -> None:
     size = int(parse_number(args[1])) << 20
     node = machine.find_store(container)
     if node is not None and size > node.disk.available:
@@ -152,7 +149,7 @@ def _remove_rules(netns: Netns, id_: str, keep_chains: bool = False) -> None:
         netns.chains.discard(id_)
 
 
-def _undo_all(machine: World, container: SimContainer, netns: Netns, id_: str) -> None:
+def _undo_all(machine: Machine, container: SimContainer, netns: Netns, id_: str) -> None:
     with machine.kernel.change():
         _remove_rules(netns, id_)
         if netns.qdisc:
@@ -162,14 +159,14 @@ def _undo_all(machine: World, container: SimContainer, netns: Netns, id_: str) -
         machine.remove_file(container, FILL_FILE_PREFIX + id_)
 
 
-def _undo_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
+def _undo_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
         raise ArgumentsError("undo ID")
     _undo_all(machine, container, machine.fabric.find_netns(container), words[0])
     return Result(duration_s=0.05)
 
 
-def _show_fault(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
+def _show_fault(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
         raise ArgumentsError("show ID")
     id_ = words[0]
@@ -195,7 +192,7 @@ def _rule_text(id_: str, rule: Rule) -> str:
     return f"-A CHX-{id_}-{side}{peer}{share} -j {jump}"
 
 
-def _list_marks(machine: World, container: SimContainer, _words: Sequence[str]) -> Result:
+def _list_marks(machine: Machine, container: SimContainer, _words: Sequence[str]) -> Result:
     netns = machine.fabric.find_netns(container)
     lines = sorted(netns.chains)
     if netns.qdisc:
@@ -205,48 +202,48 @@ def _list_marks(machine: World, container: SimContainer, _words: Sequence[str]) 
     return Result(out="".join(f"{line}\n" for line in lines), duration_s=0.05)
 
 
-def _sweep_faults(machine: World, container: SimContainer, _words: Sequence[str]) -> Result:
+def _sweep_faults(machine: Machine, container: SimContainer, _words: Sequence[str]) -> Result:
     netns = machine.fabric.find_netns(container)
     for id_ in [*netns.chains, "qdisc"]:
         _undo_all(machine, container, netns, id_)
     return Result(duration_s=0.1)
 
 
-def _report_free_space(machine: World, container: SimContainer, _words: Sequence[str]) -> Result:
+def _report_free_space(machine: Machine, container: SimContainer, _words: Sequence[str]) -> Result:
     node = machine.find_store(container)
     free = node.disk.available if node is not None else machine.kernel.spec.store_disk // 2
     return Result(out=f"{free >> 20}\n", duration_s=0.05)
 
 
-def _report_cgroup_version(_machine: World, _container: SimContainer, _words: Sequence[str]) -> Result:
+def _report_cgroup_version(_machine: Machine, _container: SimContainer, _words: Sequence[str]) -> Result:
     return Result(out="io ok v1\n", duration_s=0.05)
 
 
-def _find_throttle_file(_machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
+def _find_throttle_file(_machine: Machine, _container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 2:
         raise ArgumentsError("device PATH GROUP")
     return Result(out=f"/cgroup/blkio{words[1]}/blkio.throttle.write_bps_device\t8:16 \t0\n", duration_s=0.05)
 
 
-def _read_control_file(machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
+def _read_control_file(machine: Machine, _container: SimContainer, words: Sequence[str]) -> Result:
     if not words:
         raise ArgumentsError("read FILE")
     text = machine.control_files.get(words[0], "")
     return Result(out=f"{text}\n" if text else "", duration_s=0.05)
 
 
-def _reset_control_file(machine: World, _container: SimContainer, words: Sequence[str]) -> Result:
+def _reset_control_file(machine: Machine, _container: SimContainer, words: Sequence[str]) -> Result:
     if len(words) < 2:
         raise ArgumentsError("off FILE OFF")
     machine.write_control_file(words[0], words[1])
     return Result(duration_s=0.05)
 
 
-def _probe_abilities(_machine: World, _container: SimContainer, _words: Sequence[str]) -> Result:
+def _probe_abilities(_machine: Machine, _container: SimContainer, _words: Sequence[str]) -> Result:
     return Result(out="".join(f"{name} ok\n" for name in PROBED_ABILITIES), duration_s=0.2)
 
 
-_COMMAND_BY_NAME: dict[str, Callable[[World, SimContainer, Sequence[str]], Result]] = {
+_COMMAND_BY_NAME: dict[str, Callable[[Machine, SimContainer, Sequence[str]], Result]] = {
     "hold": _hold_fault,
     "undo": _undo_fault,
     "show": _show_fault,

@@ -8,21 +8,17 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.machine import Machine, Program, run_program
 
-from .program import NoSuchProgramError, Program, Result, run_program
-
-if TYPE_CHECKING:
-    from console.sim.physics.engine.containers import SimContainer
-    from console.sim.physics.world import World
+from .program import NoSuchProgramError, Result
 
 TABLE_NAME = "usertable"
 REQUEST_TIMEOUT_S = 5.0  # a request without a leader fails after its back-offs
 
 
-def run_ycsb_shell(machine: World, container: SimContainer, lines: Sequence[str]) -> Result:
+def run_ycsb_shell(machine: Machine, container: SimContainer, lines: Sequence[str]) -> Result:
     """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of answer each, in go-ycsb's words."""
     out = ""
     duration_s = 0.05
@@ -42,7 +38,7 @@ def run_ycsb_shell(machine: World, container: SimContainer, lines: Sequence[str]
     return Result(out=out, duration_s=duration_s)
 
 
-def _run_command(machine: World, name: str, key: str, fields: Sequence[str]) -> str:
+def _run_command(machine: Machine, name: str, key: str, fields: Sequence[str]) -> str:
     if name in ("Insert", "Update"):
         machine.records[key] = dict(f.partition("=")[::2] for f in fields)
         return f"{name} {key} ok\n"
@@ -54,7 +50,7 @@ def _run_command(machine: World, name: str, key: str, fields: Sequence[str]) -> 
     return f"Read {key} ok\n" + "".join(f"{f}={v}\n" for f, v in machine.records[key].items())
 
 
-def _is_key_served(machine: World, container: SimContainer, key: str) -> bool:
+def _is_key_served(machine: Machine, container: SimContainer, key: str) -> bool:
     """Return whether the key's region has a leader that can commit, and the client's container can reach it."""
     full = f"{TABLE_NAME}:{key}".encode()
     for region in machine.raft.regions.values():
@@ -68,7 +64,7 @@ def _is_key_served(machine: World, container: SimContainer, key: str) -> bool:
 PD_CONTACT_S = 0.9  # creating folders, finding PD, getting an id
 
 
-def run_second_store(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def run_second_store(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `tikv-server --advertise-addr=HOST:PORT ...`."""
     del container
     address = next((a.partition("=")[2] for a in argv if a.startswith("--advertise-addr=")), "")
@@ -84,30 +80,30 @@ def run_second_store(machine: World, container: SimContainer, argv: Sequence[str
 BYTES_BY_UNIT = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 
-def _run_echo(_machine: World, _container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_echo(_machine: Machine, _container: SimContainer, argv: Sequence[str]) -> Result:
     return Result(out=" ".join(argv[1:]) + "\n")
 
 
-def _run_true(_machine: World, _container: SimContainer, _argv: Sequence[str]) -> Result:
+def _run_true(_machine: Machine, _container: SimContainer, _argv: Sequence[str]) -> Result:
     return Result()
 
 
-def _run_false(_machine: World, _container: SimContainer, _argv: Sequence[str]) -> Result:
+def _run_false(_machine: Machine, _container: SimContainer, _argv: Sequence[str]) -> Result:
     return Result(code=1)
 
 
-def _run_sleep(_machine: World, _container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_sleep(_machine: Machine, _container: SimContainer, argv: Sequence[str]) -> Result:
     try:
         return Result(duration_s=None if argv[1:] == ["infinity"] else float(argv[1].rstrip("s")))
     except (IndexError, ValueError):
         return Result(code=1, err="sleep: invalid number\n")
 
 
-def _run_forever(_machine: World, _container: SimContainer, _argv: Sequence[str]) -> Result:
+def _run_forever(_machine: Machine, _container: SimContainer, _argv: Sequence[str]) -> Result:
     return Result(duration_s=None)
 
 
-def _run_shell(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_shell(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `sh -c "a; b && c"`: lists and conjunctions of known programs, and nothing more."""
     if len(argv) < 3 or argv[1] != "-c":
         return Result(duration_s=None)
@@ -148,7 +144,7 @@ def _run_shell(machine: World, container: SimContainer, argv: Sequence[str]) -> 
     return Result(code, out, err, duration_s + 0.01)
 
 
-def _run_piped_ycsb_shell(machine: World, container: SimContainer, words: Sequence[str]) -> Result:
+def _run_piped_ycsb_shell(machine: Machine, container: SimContainer, words: Sequence[str]) -> Result:
     """Run `printf 'LINES' | go-ycsb shell ...`."""
     return run_ycsb_shell(machine, container, words[-1].replace("\\n", "\n").splitlines() if words else ())
 
@@ -158,7 +154,7 @@ def _parse_size(text: str) -> int:
     return int(float(text[: len(text) - len(unit)] or 0) * BYTES_BY_UNIT[unit])
 
 
-def _run_fallocate(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_fallocate(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `fallocate -l SIZE FILE`, which uses that much of the store's disk."""
     try:
         size = _parse_size(argv[argv.index("-l") + 1])
@@ -172,7 +168,7 @@ def _run_fallocate(machine: World, container: SimContainer, argv: Sequence[str])
     return Result(duration_s=0.05)
 
 
-def _run_rm(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_rm(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `rm [-f] FILE...`, which frees the space that fallocate used."""
     paths = [a for a in argv[1:] if not a.startswith("-")]
     missing = [p for p in paths if not machine.remove_file(container, p)]
@@ -181,13 +177,13 @@ def _run_rm(machine: World, container: SimContainer, argv: Sequence[str]) -> Res
     return Result()
 
 
-def _run_ls(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_ls(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `ls [-A] FOLDER`: it shows files that were created by hand, but not the store's own ones."""
     folders = [a for a in argv[1:] if not a.startswith("-")] or ["/"]
     return Result(out="".join(f"{name}\n" for name in machine.list_files(container, folders[-1])))
 
 
-def _run_df(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
+def _run_df(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
     """Run `df [-B1]`: it shows the volume with the store's data, in bytes or KiB."""
     node = machine.find_store(container)
     unit = 1 if "-B1" in argv else 1024

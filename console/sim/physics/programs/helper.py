@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from console.sim.physics.client.other_clients import ForeignLoad, parse_foreign_load
 from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.machine import Machine, run_program
 
-from .program import NoSuchProgramError, Result, run_program
-
-if TYPE_CHECKING:
-    from console.sim.physics.world import World
+from .program import NoSuchProgramError, Result
 
 
 class HelperProcess:
     """The `ContainerProcess` of a created container. PID 1 ignores every signal without a handler, as on Linux."""
 
-    def __init__(self, machine: World) -> None:
+    def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.container: SimContainer
         self._generation = 0

@@ -1,15 +1,9 @@
-"""The interface of a program: how it is called, and how it ends."""
+"""The ways in which a program ends."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-from console.sim.physics.engine.containers import SimContainer
-
-if TYPE_CHECKING:
-    from console.sim.physics.world import World
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,19 +21,5 @@ class Result:
     on_exit: Callable[[], None] | None = None  # called whenever its process has ended
 
 
-Program = Callable[["World", SimContainer, Sequence[str]], Result]
-
-
 class NoSuchProgramError(LookupError):
     """The image does not have this file."""
-
-
-def run_program(machine: World, container: SimContainer, argv: Sequence[str]) -> Result:
-    """Run a program by its argument list. Raises NoSuchProgramError."""
-    if not argv:
-        raise NoSuchProgramError("")
-    name = argv[0].rsplit("/", 1)[-1]
-    program = machine.programs.get(name)
-    if program is None:
-        raise NoSuchProgramError(argv[0])
-    return program(machine, container, argv)

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.network.fabric import Fabric, get_mean_wire_delay
 
 from .numbers import STORE_PORT
 from .region import Region
-
-if TYPE_CHECKING:
-    from console.sim.physics.store.store import StoreNode
-
+from .store import StoreNode
 
 # docs/facts/tikv.md 2.2: raft tick 1 s, heartbeat 2 ticks, election 10 ticks randomised to 10-20 s since the last
 # heartbeat, so 8-20 s after the fault; every region on its own (7.4).

@@ -1,22 +1,14 @@
-"""Gauges of a store's /metrics that change at a fixed period, and the round trips between the stores."""
+"""The round trips between the stores."""
 
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
 
 from console.sim.physics.kernel.event_queue import Meter
-from console.sim.physics.kernel.kernel import ClusterSpec
 
-from .disk import Disk
 from .raft import Raft
 
-if TYPE_CHECKING:
-    from console.sim.physics.store.store import StoreNode
-
 RTT_BOUNDS_S = (0.0005, 0.001, 0.002, 0.004, 0.016, 0.064, 0.256, 1.0, 4.0)
-GAUGE_PERIOD_S = 10.0  # docs/facts/tikv.md 3.2: region_count and leader_missing every 10 s
-SIZE_PERIOD_S = 60.0  # the same: sizes every 60 s
 INSPECT_HZ = 10.0  # docs/facts/tikv.md 2.5: stores inspect each other every 100 ms
 RTT_S = 0.0004
 MIN_COUNTED_S = 0.1  # quicker tests of a link are not counted (docs/facts/tikv.md 2.5)
@@ -25,42 +17,6 @@ SCORE_ROUND_S = 3.0  # a link's slow score doubles each round
 SCORE_FALL_S = 6.0  # the score loses a point in this time
 MAX_SCORE = 100
 MAX_INSPECTED_STORES = 16  # the matrix of round trips is left out for more stores
-MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one if there are more
-
-
-def write_gauges(node: StoreNode, raft: Raft, pd_regions: int, spec: ClusterSpec, now: float) -> None:
-    """Write the gauges of a store, every 10 s.
-
-    Args:
-        pd_regions: How many of its regions PD knows.
-    """
-    numbers = node.counters
-    numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)
-    if not numbers.sizes or now - numbers.sizes["at"] >= SIZE_PERIOD_S - 0.5:
-        numbers.sizes = _collect_sizes(node.disk, now)
-
-
-def _collect_gauges(node: StoreNode, raft: Raft, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
-    few = len(raft.regions) <= MAX_COUNTED_REGIONS
-    own_regions = [r for r in raft.regions.values() if node.id in r.peers] if few else []
-    return {
-        "leader": float(max(0, raft.leaders[node.id])),
-        "region": float(len(own_regions) or pd_regions),
-        "leader_missing": float(sum(1 for r in own_regions if not r.leader)),
-        "cores": node.container.limits.calculate_cores(spec.host_cores),
-        "memory_quota": float(node.container.limits.memory or spec.host_memory),
-        "awake": float(sum(1 for r in own_regions if r.is_awake(raft.kernel.now) or not r.healthy)),
-        "hibernated": float(sum(1 for r in own_regions if not r.is_awake(raft.kernel.now) and r.healthy)),
-    }
-
-
-def _collect_sizes(disk: Disk, now: float) -> dict[str, float]:
-    return {
-        "at": now,
-        "capacity": float(disk.capacity),
-        "available": float(disk.available),
-        "used": float(disk.data),
-    }
 
 
 class LinkScore:

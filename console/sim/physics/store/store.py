@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from console.sim.physics.engine.containers import SimContainer, format_log_line
+from console.sim.physics.engine.engine import SimEngine
 from console.sim.physics.kernel.event_queue import Meters
 from console.sim.physics.kernel.kernel import SimKernel
 
 from .disk import CHECK_PERIOD_S, Disk, SlowScore
+from .gauges import GAUGE_PERIOD_S, RaftGroups, write_gauges
 from .numbers import STATUS_PORT, STORE_PORT, StoreCounters
-from .statistics import GAUGE_PERIOD_S, write_gauges
-
-if TYPE_CHECKING:
-    from console.sim.physics.engine.engine import SimEngine
-    from console.sim.physics.pd.cluster import PdCluster
-
-    from .raft import Raft
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2: store heartbeat
 BOOT_S = (2.0, 4.0)  # docs/facts/tikv.md 6.2: joined 2-5 s after PD is ready
@@ -36,6 +31,22 @@ SIGINT = 2
 SIGTERM = 15
 
 
+class StoreRegistry(Protocol):
+    """The calls that a store makes to PD."""
+
+    def find_leader_for(self, asker: SimContainer) -> object | None:
+        """Return PD's leader if this container reaches it."""
+
+    def count_regions(self, store: int) -> int:
+        """Return how many regions of a store PD knows."""
+
+    def register_store(self, node: StoreNode) -> None:
+        """Register a store that has started."""
+
+    def receive_heartbeat(self, node: StoreNode) -> bool:
+        """Take a store's heartbeat, and return whether it arrived."""
+
+
 class StoreNode:
     """A simulated TiKV store.
 
@@ -50,8 +61,8 @@ class StoreNode:
         self.address = f"{name}:{STORE_PORT}"
         self.status_address = f"{name}:{STATUS_PORT}"
         self.container: SimContainer
-        self.pd: PdCluster
-        self.raft: Raft
+        self.pd: StoreRegistry
+        self.raft: RaftGroups
         self.joined = False
         self.stopping = False
         self.grpc_paused = False

@@ -1,0 +1,27 @@
+"""Describes the parts of a cluster, and the faults that work on it."""
+
+from __future__ import annotations
+
+from .component import natural_sort_key
+from .view import View
+
+
+def describe_parts(view: View) -> str:
+    """Return the system's members, stores and regions, and the faults that work here, as a list."""
+    cluster = view.cluster
+    followers = [n for n in sorted(cluster.members, key=natural_sort_key) if n != cluster.leader]
+    members = [f"{cluster.leader} (leads)", *followers] if cluster.leader else followers
+    lines = [f"PD members: {', '.join(members) or 'none'}"]
+    for name in sorted(cluster.stores, key=natural_sort_key):
+        pd = cluster.stores[name].pd
+        lines.append(f"{name}, store {pd.id} at {pd.address}, {pd.version or 'version unknown'}" if pd else name)
+    lines.append(f"Regions: {'unknown' if cluster.regions.total is None else cluster.regions.total}")
+    kinds = ", ".join(sorted(e.fault.kind for e in view.faults if e.availability.ok))
+    lines.append(f"{build_faults_title(view)}: {kinds or 'none is known'}")
+    return "\n".join([f"{view.project} ({view.mode.value})", "", *(f"- {line}" for line in lines)])
+
+
+def build_faults_title(view: View) -> str:
+    """Return the title of the list of faults. A read-only session does not check which of them work."""
+    is_checked = all(e.availability.known for e in view.faults)
+    return "Faults that work here" if is_checked else "Faults (`chaos-console faults` checks which work here)"

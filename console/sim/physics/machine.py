@@ -1,0 +1,160 @@
+"""The simulated machine as a program in a container finds it: its parts, its files and its control groups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from console.sim.physics.client.pd_client import PdConnection
+from console.sim.physics.client.routes import Routes
+from console.sim.physics.client.workload import SimWorkload
+from console.sim.physics.client.ycsb_process import LoadProcess
+from console.sim.physics.engine.calls import EngineCalls
+from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.engine.engine import SimEngine
+from console.sim.physics.engine.networks import NetworkCalls
+from console.sim.physics.engine.usage import ContainerUsage
+from console.sim.physics.kernel.kernel import SimKernel
+from console.sim.physics.network.fabric import Fabric
+from console.sim.physics.pd.cluster import PdCluster
+from console.sim.physics.pd.member import PdMember
+from console.sim.physics.programs.chx_rules import parse_throttle
+from console.sim.physics.programs.program import NoSuchProgramError, Result
+from console.sim.physics.store.raft import Raft
+from console.sim.physics.store.raw_data import RawData
+from console.sim.physics.store.service import ServiceModel
+from console.sim.physics.store.store import StoreNode
+
+from .kernel.kernel import ClusterSpec
+
+Program = Callable[["Machine", SimContainer, Sequence[str]], Result]
+
+
+class Machine:
+    """The parts of a world on which programs act. `World` adds the programs and the cluster."""
+
+    def __init__(self, spec: ClusterSpec) -> None:
+        self.spec = spec
+        self.kernel = SimKernel(self.spec)
+        self.engine = SimEngine(self.kernel)
+        self.calls = EngineCalls(self.engine)
+        self.network_calls = NetworkCalls(self.engine)
+        self.fabric = Fabric(self.engine)
+        self.stores: dict[int, StoreNode] = {}
+        self.raft = Raft(self.kernel, self.fabric, self.stores)
+        self.raw = RawData(self.kernel, self.raft)
+        self.pd = PdCluster(self.kernel, self.engine, self.fabric, self.raft)
+        self.usages: dict[str, ContainerUsage] = {}
+        self.programs: dict[str, Program] = {}
+        self.files: dict[str, dict[str, int]] = {}  # volume or container id -> path -> bytes
+        self.records: dict[str, dict[str, str]] = {}  # records written by hand through the store protocol
+        self.control_files: dict[str, str] = {}  # the last text written to each control group file
+        self.calls.is_disk_held = lambda: any(self.control_files.values())
+        self.load = LoadProcess(self.kernel, self.engine)
+        self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)
+        self.workload = SimWorkload(
+            self.kernel,
+            self.raft,
+            self.routes,
+            ServiceModel(self.spec, self.fabric, self.raft),
+            PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
+            self.usages,
+            lambda: self.load.container,
+            self.load.write_log,
+        )
+        self.load.workload = self.workload
+        self.load.pd = self.pd
+
+    def find_store(self, container: SimContainer) -> StoreNode | None:
+        """Return the store that runs in a container, or whose volumes a helper container shares, or None."""
+        owner = self.engine.containers.get(container.volumes_from or container.shares_netns_of, container)
+        if isinstance(owner.process, StoreNode):
+            return owner.process
+        shared = set(container.volumes.values())
+        return next((n for n in self.stores.values() if shared & set(n.container.volumes.values())), None)
+
+    def hang_disk(self, container: SimContainer) -> Callable[[], None]:
+        """Hold every sync of the server in a container. Returns a function that lets go."""
+        server = container.process
+        if not isinstance(server, StoreNode | PdMember):
+            return lambda: None
+        server.set_disk(hung=True)
+        return lambda: server.set_disk(hung=False)
+
+    # -- files -----------------------------------------------------------------------------------------------------
+
+    def _locate_file(self, container: SimContainer, path: str) -> tuple[str, str]:
+        """Return the volume that holds a path of a container, and the path on it; without a volume, the container's own
+        layer."""
+        owner = self.engine.containers.get(container.volumes_from, container)
+        for place, volume in owner.volumes.items():
+            if path.startswith(f"{place}/"):
+                return volume, path.removeprefix(place)
+        return owner.id, path
+
+    def write_file(self, container: SimContainer, path: str, size: int) -> None:
+        """Create a file of `size` bytes on the container's disk."""
+        disk, path = self._locate_file(container, path)
+        files = self.files.setdefault(disk, {})
+        node = self.find_store(container)
+        if node is not None:
+            node.set_disk(filler=node.disk.filler + size - files.get(path, 0))
+        files[path] = size
+
+    def has_file(self, container: SimContainer, path: str) -> bool:
+        """Return whether the file exists."""
+        disk, path = self._locate_file(container, path)
+        return path in self.files.get(disk, {})
+
+    def list_files(self, container: SimContainer, folder: str) -> list[str]:
+        """List the names of the files that were created in a folder, sorted."""
+        disk, inner = self._locate_file(container, f"{folder.rstrip('/')}/")
+        return sorted(p.removeprefix(inner) for p in self.files.get(disk, {}) if p.startswith(inner))
+
+    def remove_file(self, container: SimContainer, path: str) -> bool:
+        """Remove the file; return False if it does not exist."""
+        disk, path = self._locate_file(container, path)
+        files = self.files.get(disk, {})
+        node = self.find_store(container)
+        size = files.pop(path, None)
+        if size is not None and node is not None:
+            node.set_disk(filler=max(0, node.disk.filler - size))
+        return size is not None
+
+    # -- processor and control groups ------------------------------------------------------------------------------
+
+    def burn_cpu(self, container: SimContainer, workers: int) -> Callable[[], None]:
+        """Run busy loops in the control group of the container's target. Returns a function that ends them."""
+        parent = next((c for c in self.engine.containers.values() if c.id in container.cgroup_parent), container)
+        usage = self.usages.get(parent.id)
+        if usage is None:
+            return lambda: None
+        with self.kernel.change():
+            usage.burners += workers
+
+        def stop_burning() -> None:
+            nonlocal workers
+            with self.kernel.change():
+                usage.burners = max(0, usage.burners - workers)
+            workers = 0
+
+        return stop_burning
+
+    def write_control_file(self, file: str, text: str) -> None:
+        """Write to a file of a control group. Only the disk throttle of a store has an effect."""
+        throttle = parse_throttle(file, text)
+        none = throttle is not None and throttle[1] == float("inf")
+        self.control_files[file] = "" if none else text
+        node = next((n for n in self.stores.values() if throttle and n.container.id.startswith(throttle[0])), None)
+        if throttle is not None and node is not None:
+            node.set_disk(write_rate=throttle[1])
+
+
+def run_program(machine: Machine, container: SimContainer, argv: Sequence[str]) -> Result:
+    """Run a program by its argument list. Raises NoSuchProgramError."""
+    if not argv:
+        raise NoSuchProgramError("")
+    name = argv[0].rsplit("/", 1)[-1]
+    program = machine.programs.get(name)
+    if program is None:
+        raise NoSuchProgramError(argv[0])
+    return program(machine, container, argv)

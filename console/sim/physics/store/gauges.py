@@ -1,0 +1,69 @@
+"""Gauges of a store's /metrics that change at a fixed period."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Protocol
+
+from console.sim.physics.engine.containers import SimContainer
+from console.sim.physics.kernel.kernel import ClusterSpec, SimKernel
+
+from .disk import Disk
+from .numbers import StoreCounters
+from .region import Region
+
+GAUGE_PERIOD_S = 10.0  # docs/facts/tikv.md 3.2: region_count and leader_missing every 10 s
+SIZE_PERIOD_S = 60.0  # the same: sizes every 60 s
+MAX_COUNTED_REGIONS = 2000  # the regions of a store are not counted one by one if there are more
+
+
+class RaftGroups(Protocol):
+    """The regions and their leaders, as a store reads them."""
+
+    kernel: SimKernel
+    regions: dict[int, Region]
+    leaders: Counter[int]
+
+
+class GaugedStore(Protocol):
+    """The parts of a store that its gauges describe."""
+
+    id: int
+    container: SimContainer
+    disk: Disk
+    counters: StoreCounters
+
+
+def write_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: ClusterSpec, now: float) -> None:
+    """Write the gauges of a store, every 10 s.
+
+    Args:
+        pd_regions: How many of its regions PD knows.
+    """
+    numbers = node.counters
+    numbers.gauges = _collect_gauges(node, raft, pd_regions, spec)
+    if not numbers.sizes or now - numbers.sizes["at"] >= SIZE_PERIOD_S - 0.5:
+        numbers.sizes = _collect_sizes(node.disk, now)
+
+
+def _collect_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
+    few = len(raft.regions) <= MAX_COUNTED_REGIONS
+    own_regions = [r for r in raft.regions.values() if node.id in r.peers] if few else []
+    return {
+        "leader": float(max(0, raft.leaders[node.id])),
+        "region": float(len(own_regions) or pd_regions),
+        "leader_missing": float(sum(1 for r in own_regions if not r.leader)),
+        "cores": node.container.limits.calculate_cores(spec.host_cores),
+        "memory_quota": float(node.container.limits.memory or spec.host_memory),
+        "awake": float(sum(1 for r in own_regions if r.is_awake(raft.kernel.now) or not r.healthy)),
+        "hibernated": float(sum(1 for r in own_regions if not r.is_awake(raft.kernel.now) and r.healthy)),
+    }
+
+
+def _collect_sizes(disk: Disk, now: float) -> dict[str, float]:
+    return {
+        "at": now,
+        "capacity": float(disk.capacity),
+        "available": float(disk.available),
+        "used": float(disk.data),
+    }

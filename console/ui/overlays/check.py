@@ -1,0 +1,63 @@
+"""The dialog that previews a consistency check and starts it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from console.model.consistency import CheckPreview, CheckRequest
+from console.ui.messages import Notice
+from console.ui.styled_text import EMPTY_LINE, Line, line, pad, wrap
+from console.ui.widgets.listing import Row
+
+from .base import Overlay
+
+LABEL_WIDTH = 10
+_PENDING_PREVIEW = CheckPreview((("", "asking the cluster…"),))
+
+
+class CheckDialog(Overlay):
+    """The preview of a check; `enter` starts it."""
+
+    columns = 84
+
+    def __init__(self, request: CheckRequest, start_check: Callable[[CheckRequest], None]) -> None:
+        super().__init__()
+        self._request = request
+        self._start_check = start_check
+        self._preview = _PENDING_PREVIEW
+        self._is_accepted = False  # `enter` was pressed before the preview had come
+
+    def show_preview(self, preview: CheckPreview) -> None:
+        """Show the session's answer."""
+        self._preview = preview
+        self.refresh_content()
+        if self._is_accepted:
+            self.call_next(self.action_accept)
+
+    def get_title(self) -> str:
+        return "Check whether data is lost"
+
+    def build_rows(self, columns: int) -> list[Row]:
+        refusal = [("✖ refused", self._preview.refusal)] if self._preview.refusal else []
+        return [
+            Row(
+                line(
+                    *pad(line(("" if n else label, "dim")), LABEL_WIDTH),
+                    (part, "bad" if refusal == [(label, text)] else "t"),
+                )
+            )
+            for label, text in (*self._preview.rows, *refusal)
+            for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
+        ]
+
+    def build_footer(self) -> Line:
+        start = EMPTY_LINE if self._preview.refusal else line(("enter", "key"), (" start · ", "dim"))
+        return line(*start, ("esc", "key"), (" back", "dim"))
+
+    async def accept(self) -> None:
+        if self._preview is _PENDING_PREVIEW:
+            self._is_accepted = True
+            self.post_message(Notice("the check starts as soon as the cluster has answered; esc cancels", "info"))
+        elif not self._preview.refusal:
+            self._start_check(self._request)
+            self.close()
