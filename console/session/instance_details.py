@@ -1,4 +1,4 @@
-"""A instance for the details screen: the engine's description, important rows first, and its recent usage."""
+"""An instance for the details screen: the engine's description, important rows first, and its recent usage."""
 
 from __future__ import annotations
 
