@@ -38,9 +38,9 @@ NOT_CONNECTED = "not connected yet; this console has injected nothing"
 class IntentRunner:
     """The operator's intents, each as a method."""
 
-    def __init__(self, app: BaseApp, get_screen: Callable[[], OverlayHost], show_screen: Callable[[str], None]) -> None:
+    def __init__(self, app: BaseApp, get_host: Callable[[], OverlayHost], show_screen: Callable[[str], None]) -> None:
         self._app = app
-        self._get_screen = get_screen
+        self._get_host = get_host
         self._show_screen = show_screen
         self._killing = False
         self._leaving = False
@@ -112,7 +112,7 @@ class IntentRunner:
         work = asyncio.create_task(_revert_all(session.live), name="revert all")
         try:
             await self._wait_until_painted()  # show first that the key was noticed: the dialog may take a frame
-            await self._get_screen().open_overlay(overlay)
+            await self._get_host().open_overlay(overlay)
             results = await work
         except Exception:
             overlay.close()  # without results no key would close it
@@ -177,7 +177,7 @@ class IntentRunner:
 
         overlay = QuitOverlay()
         closing = self._app.shutdown.begin("quit")
-        await self._get_screen().open_overlay(overlay)
+        await self._get_host().open_overlay(overlay)
         await closing
         overlay.show_results(self._app.shutdown.results)
         if self._app.shutdown.succeeded:
@@ -196,7 +196,7 @@ class IntentRunner:
         from console.ui.overlays.preview import PreviewForm
 
         preview = await live.preview(request)
-        form = self._get_screen().overlay
+        form = self._get_host().overlay
         if isinstance(form, PreviewForm) and (form.fault.kind, form.target) == (request.kind, request.selector):
             form.show_preview(preview)
 
@@ -211,7 +211,7 @@ class IntentRunner:
         from console.ui.overlays.preview import PreviewForm
 
         result = await live.inject(request)
-        form = self._get_screen().overlay
+        form = self._get_host().overlay
         from_form = isinstance(form, PreviewForm) and form.injecting
         if isinstance(result, Refusal):
             if from_form and isinstance(form, PreviewForm):
@@ -219,7 +219,7 @@ class IntentRunner:
             self._app.show_notice(f"refused: {result.reason}", "warn")
             return
         if from_form:
-            self._get_screen().close_overlay()
+            self._get_host().close_overlay()
         self._app.show_notice(*_describe_injection(result[0]))
 
     def arm(self, reason: str) -> None:
@@ -256,7 +256,7 @@ class IntentRunner:
         from console.ui.overlays.check import CheckDialog
 
         dialog = CheckDialog(request, self.start_check)
-        await self._get_screen().open_overlay(dialog)
+        await self._get_host().open_overlay(dialog)
         dialog.show_preview(await live.check.preview(request))
 
     def start_check(self, request: CheckRequest) -> None:
@@ -282,7 +282,7 @@ class IntentRunner:
 
     async def _change_ticket(self, session: SessionApi, request: TicketActRequested) -> None:
         self._app.show_notice(*await session.lookups.tickets.act(request.ticket, request.act, request.text))
-        self._get_screen().post_message(TicketsChanged())
+        self._get_host().post_message(TicketsChanged())
 
     def toggle_load(self) -> None:
         """Start or stop the workload."""
