@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
 import msgspec
 from msgspec.structs import replace
@@ -13,7 +12,6 @@ from console.consistency.config import (
     RunningClient,
     build_config,
     create_run_name,
-    remove_abandoned_keys,
     remove_old_histories,
 )
 from console.consistency.consent import count_ranges, preview_check
@@ -29,40 +27,23 @@ from console.model.consistency import (
 )
 from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
-from console.model.session_events import Noted, SessionEvent
-from console.observe.supervised_source import Emit
-from console.storage import StorageError
+from console.model.session_events import Noted
 
-from .resources import SessionResources
+from .client_controller import ClientController
 
-CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
 ALREADY_RUNNING = "a consistency check is running already"
 
 
-class CheckController:
+class CheckController(ClientController[CheckState]):
     """Starts and ends the consistency check of a session; implements `ConsistencyApi`.
 
     The state of the check is `Cluster.consistency`.
     """
 
-    def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
-        self._resources = resources
-        self._feed = feed
-        self._emit = emit
-        self._process: RunningClient[CheckState] | None = None
-        self._following: asyncio.Task[None] | None = None
-        self._has_begun = asyncio.Event()
-        self._starting = asyncio.Lock()
-
     @property
     def state(self) -> CheckState | None:
         """The check that runs, or the last one."""
         return self._resources.pipeline.cluster.consistency
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the recorder's process runs."""
-        return self._following is not None and not self._following.done()
 
     async def preview(self, request: CheckRequest) -> CheckPreview:
         """Return what a check would do, and why it cannot start."""
@@ -132,10 +113,6 @@ class CheckController:
         finally:
             self._has_begun.set()
 
-    async def remove_abandoned_keys(self) -> None:
-        """Remove the keys of checks and loads whose process has died."""
-        await remove_dead_keys(self._resources, self._emit)
-
     def _pass_on(self, state: CheckState) -> None:
         now = self._resources.clock.now()
         before = self.state
@@ -163,34 +140,6 @@ class CheckController:
             self._process.stop()
             await asyncio.wait({self._following})
         return self.state
-
-    async def close(self) -> None:
-        """End the check with the session."""
-        if self._process is None or self._following is None or not self.is_running:
-            return
-        await end_with_session(self._process, self._following, is_embedded=self._resources.embedded)
-
-
-async def end_with_session(process: RunningClient[object], following: asyncio.Task[None], *, is_embedded: bool) -> None:
-    """End a check or a load, and give it some time to remove its keys. A simulated cluster takes them along."""
-    process.stop()
-    await asyncio.wait({following}, timeout=0 if is_embedded else CLOSE_TIMEOUT_S)
-    following.cancel()
-    if is_embedded:
-        await asyncio.to_thread(process.kill)
-
-
-async def remove_dead_keys(resources: SessionResources, emit: Callable[[SessionEvent], None]) -> None:
-    """Remove the keys of checks and loads whose process has died, and say so."""
-    actor = resources.actor
-    if actor is None or resources.read_only:
-        return
-    try:
-        messages = await remove_abandoned_keys(actor.lab, actor.db, resources.settings)
-    except (StorageError, OSError) as error:
-        messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
-    for message, failed in messages:
-        emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
 
 
 def _build_broken_state(state: CheckState) -> CheckState:

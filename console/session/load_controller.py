@@ -22,7 +22,7 @@ from console.observe.supervised_source import Emit
 from console.own_load.config import LoadConfig, count_threads, preview_load
 from console.storage.load_files import LoadFiles
 
-from .check_controller import end_with_session, remove_dead_keys
+from .client_controller import ClientController
 from .resources import SessionResources
 
 LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
@@ -37,25 +37,14 @@ class LoadFailedError(LoadRefusedError):
     """A load was allowed, and could not begin."""
 
 
-class LoadController:
+class LoadController(ClientController[OwnLoadState]):
     """Starts and stops the load. Its figures are in `Cluster.workload`."""
 
     def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
-        self._resources = resources
-        self._feed = feed
-        self._emit = emit
-        self._process: RunningClient[OwnLoadState] | None = None
-        self._following: asyncio.Task[None] | None = None
-        self._has_begun = asyncio.Event()
-        self._starting = asyncio.Lock()
+        super().__init__(resources, feed, emit)
         self._request = LoadRequest()  # the last one, whose choices hold for the next
         self.state: OwnLoadState | None = None  # the latest report of this session's load, or of another's
         self.listeners: list[Callable[[OwnLoadState], None]] = []
-
-    @property
-    def is_running(self) -> bool:
-        """Whether this session's load runs."""
-        return self._following is not None and not self._following.done()
 
     def _complete(self, request: LoadRequest) -> tuple[str, int, bool]:
         """Return workload, rate and whether the cluster is raw: from the request, the last one, or the settings."""
@@ -133,7 +122,7 @@ class LoadController:
             if self.state is not None and self.state.is_running:
                 self._pass_on(replace(self.state, phase=LoadPhase.FINISHING, tick=None))
                 self._remove_files(self.state.run)
-                await remove_dead_keys(self._resources, self._emit)
+                await self.remove_abandoned_keys()
                 error = f"its process has died; see {LOG_NAME} in the data folder"
                 self._pass_on(replace(self.state, phase=LoadPhase.ENDED, error=error))
         finally:
@@ -178,8 +167,8 @@ class LoadController:
 
     async def close(self) -> None:
         """End the load with the session."""
-        if self._process is None or self._following is None or self.state is None or not self.is_running:
+        if self.state is None or not self.is_running:
             return
-        await end_with_session(self._process, self._following, is_embedded=self._resources.embedded)
+        await super().close()
         if self._resources.embedded:
             self._remove_files(self.state.run)

@@ -1,0 +1,62 @@
+"""The base of the controllers that run a client of the cluster in a process of its own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from console.consistency.config import (
+    RunningClient,
+    remove_abandoned_keys,
+)
+from console.model.session_events import Noted, SessionEvent
+from console.observe.supervised_source import Emit
+from console.storage import StorageError
+
+from .resources import SessionResources
+
+CLOSE_TIMEOUT_S = 10.0  # the console waits so long for the recorder, which goes on removing its keys without it
+State = TypeVar("State")
+
+
+class ClientController(Generic[State]):
+    """Holds the process of a check or a load, and the task that follows its reports."""
+
+    def __init__(self, resources: SessionResources, feed: Emit, emit: Callable[[SessionEvent], None]) -> None:
+        self._resources = resources
+        self._feed = feed
+        self._emit = emit
+        self._process: RunningClient[State] | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._has_begun = asyncio.Event()
+        self._starting = asyncio.Lock()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether this session's process runs."""
+        return self._following is not None and not self._following.done()
+
+    async def remove_abandoned_keys(self) -> None:
+        """Remove the keys of checks and loads whose process has died, and say so."""
+        resources = self._resources
+        actor = resources.actor
+        if actor is None or resources.read_only:
+            return
+        try:
+            messages = await remove_abandoned_keys(actor.lab, actor.db, resources.settings)
+        except (StorageError, OSError) as error:
+            messages = [(f"keys of an earlier consistency check or load may remain: {error}", True)]
+        for message, failed in messages:
+            self._emit(Noted(resources.clock.now(), "revert", message, "bad" if failed else "warn"))
+
+    async def close(self) -> None:
+        """End the process with the session, with some time to remove its keys. A simulated cluster takes them along."""
+        if self._process is None or self._following is None or not self.is_running:
+            return
+        process, following = self._process, self._following
+        process.stop()
+        await asyncio.wait({following}, timeout=0 if self._resources.embedded else CLOSE_TIMEOUT_S)
+        following.cancel()
+        if self._resources.embedded:
+            await asyncio.to_thread(process.kill)
