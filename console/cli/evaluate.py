@@ -192,7 +192,8 @@ def _score_records(places: tuple[Path, ...], blind: bool, as_json: bool) -> int:
     They are never counted together with simulated flights.
     """
     result: dict[str, RecordsResult] = {}
-    for mode in ("data-plane",) if blind else ("host-aware", "data-plane"):
+    modes = ("data-plane",) if blind else ("host-aware", "data-plane")
+    for mode in modes:
         records = [_score_record(path, mode == "data-plane") for place in places for path in _list_record_files(place)]
         result[mode] = {
             **record_score.summarize_records(records),

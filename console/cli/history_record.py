@@ -71,8 +71,9 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         preview = await check.preview(request)
         if as_json and not seconds:
             emit_json({**dict(preview.rows), "refused": preview.refusal or None})
-        for label, text in () if as_json else preview.rows:
-            click.echo(f"{label:<8} {text}", err=bool(seconds))
+        if not as_json:
+            for label, text in preview.rows:
+                click.echo(f"{label:<8} {text}", err=bool(seconds))
         if refusal := await check.start(request) if seconds else preview.refusal:
             raise CommandError(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
         if not seconds:

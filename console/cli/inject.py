@@ -207,7 +207,10 @@ def inject(
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
         needs_session = options.sim or options.pd or options.blind or kind not in FAULTS or abort_if
-        answer = run_async((_inject_and_leave if needs_session else _inject_without_session)(options, request, dry_run))
+        if needs_session:
+            answer = run_async(_inject_and_leave(options, request, dry_run))
+        else:
+            answer = run_async(_inject_without_session(options, request, dry_run))
     if isinstance(answer, Preview):
         return _print_preview(answer, as_json)
     injected = _require_injected(answer)

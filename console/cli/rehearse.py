@@ -102,7 +102,9 @@ async def _rehearse_experiment(
         if not await wait_until_observed(session):
             raise build_unobserved_failure(session)
         rehearsal = Rehearsal(session, experiment, db, print_step)
-        return await (rehearsal.plan_steps() if dry else rehearsal.run(hold))
+        if dry:
+            return await rehearsal.plan_steps()
+        return await rehearsal.run(hold)
     except PlatformError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     except StorageError as error:

@@ -376,7 +376,9 @@ class Execution:
         if is_dry(step.raw, self._dry):
             self._add_mark("activity", f"{step.name}: left out of this dry run")
             return True
-        return await (self._inject(step) if step.injects else self._revert_between(step))
+        if step.injects:
+            return await self._inject(step)
+        return await self._revert_between(step)
 
     def _report_failure(self, name: str, why: str) -> bool:
         self.state.broken = f"{name}: {why}"

@@ -423,13 +423,14 @@ class _Validator:
         parameters = {p.name: p for p in fault.params}
         if isinstance(params, dict):
             params = {k: _read_quantity(v, parameters[k].unit) if k in parameters else v for k, v in params.items()}
-        for name, value in params.items() if isinstance(params, dict) else ():
-            if name not in parameters or not isinstance(value, (int, float)):
-                self.add_problem(
-                    f"{at}/params", f"{fault.kind} takes {', '.join(parameters) or 'no parameter'}, as numbers"
-                )
-            elif sentence := parameters[name].check(float(value)):
-                self.add_problem(f"{at}/params/{name}", sentence)
+        if isinstance(params, dict):
+            for name, value in params.items():
+                if name not in parameters or not isinstance(value, (int, float)):
+                    self.add_problem(
+                        f"{at}/params", f"{fault.kind} takes {', '.join(parameters) or 'no parameter'}, as numbers"
+                    )
+                elif sentence := parameters[name].check(float(value)):
+                    self.add_problem(f"{at}/params/{name}", sentence)
         duration = _read_quantity(arguments.get("duration"), "s")
         if duration is not None and not (isinstance(duration, (int, float)) and 1 <= duration <= MAX_DURATION_S):
             self.add_problem(f"{at}/duration", f"{duration!r} is not a number of seconds from 1 to {MAX_DURATION_S:g}")

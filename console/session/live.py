@@ -354,10 +354,11 @@ class Session:
         await self.sources.wait_for_crash_log()
         ordered = [*ordered]
         actor = self.resources.actor
-        for injection in actor.injections if actor is not None else ():
-            if injection.called is None:
-                began = self._to_session_time(injection.began_wall)
-                ordered += list_ordered_ends(injection, began, self._to_session_time(injection.expires_wall))
+        if actor is not None:
+            for injection in actor.injections:
+                if injection.called is None:
+                    began = self._to_session_time(injection.began_wall)
+                    ordered += list_ordered_ends(injection, began, self._to_session_time(injection.expires_wall))
         incidents = [diagnosed.incident for diagnosed in self.diagnosed]
         return list_crashes(self.resources.pipeline.cluster, incidents, since, ordered, allows_kills=allows_kills)
 

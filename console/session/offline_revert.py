@@ -220,9 +220,10 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
                 async with _open_lab(db, known, Settings()) as lab:
                     await revert_procedure.close_removed(lab, journal, await journal.list_live(), with_data=with_data)
                 left += await journal.list_live()
-        for known in await list_labs(db) if with_data else ():
-            if _is_of(known.project, project):
-                await forget_keys(db, known.id)
+        if with_data:
+            for known in await list_labs(db):
+                if _is_of(known.project, project):
+                    await forget_keys(db, known.id)
     return left
 
 

@@ -67,8 +67,9 @@ class OneShotInjector:
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault."""
         done = await self.actor.inject(request, self._read_cluster)
-        for injection in () if isinstance(done, Refusal) else done:
-            LOG.info("injected %s: %s on %s", injection.id, injection.kind, injection.component)
+        if not isinstance(done, Refusal):
+            for injection in done:
+                LOG.info("injected %s: %s on %s", injection.id, injection.kind, injection.component)
         return done
 
 

@@ -108,9 +108,10 @@ class TextSearch:
         """Return the lines that hold all words, newest first."""
         words = question.casefold().split()
         found: list[SearchResult] = []
-        for component, lines in (await self._read_logs()).items() if words else ():
-            fitting = [text for text in reversed(lines) if all(w in text.casefold() for w in words)]
-            found += [SearchResult(FoundIn.LOG, component, "its log", text) for text in fitting[:MAX_LOG_LINES]]
+        if words:
+            for component, lines in (await self._read_logs()).items():
+                fitting = [text for text in reversed(lines) if all(w in text.casefold() for w in words)]
+                found += [SearchResult(FoundIn.LOG, component, "its log", text) for text in fitting[:MAX_LOG_LINES]]
         return found[:MAX_LOG_LINES]
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:

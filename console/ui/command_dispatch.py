@@ -72,15 +72,19 @@ def _cancel_diagnosis(app: ScreenApp, _: Command) -> None:
 def _control_replay(app: ScreenApp, command: Command) -> None:
     if app.transport is None:
         app.show_notice(f"{command.verb} works only in a replay", "warn")
+    elif command.number is not None and command.verb == "seek":
+        app.transport.seek(command.number)
     elif command.number is not None:
-        (app.transport.seek if command.verb == "seek" else app.transport.set_speed)(command.number)
+        app.transport.set_speed(command.number)
 
 
 def _change_chapter(app: ScreenApp, command: Command) -> None:
     if app.demo is None:
         app.show_notice(f"{command.verb} works only in a demo", "warn")
+    elif command.verb == "next":
+        app.demo.next_chapter()
     else:
-        (app.demo.next_chapter if command.verb == "next" else app.demo.previous_chapter)()
+        app.demo.previous_chapter()
 
 
 def _answer_demo(app: ScreenApp, command: Command) -> None:

@@ -472,10 +472,12 @@ def write_run_files(
     ):
         (folder / name).write_text(text, encoding="utf-8")
     with (folder / "behaviour.jsonl").open("w") as sink:
-        for line in _cut_record(record, span) if record else ():
-            sink.write(line)
-    for history in Path(run.check.history).glob("*.jsonl") if run.check and run.check.history else ():
-        shutil.copyfile(history, folder / f"history-{history.name}")
+        if record:
+            for line in _cut_record(record, span):
+                sink.write(line)
+    if run.check and run.check.history:
+        for history in Path(run.check.history).glob("*.jsonl"):
+            shutil.copyfile(history, folder / f"history-{history.name}")
     (folder / CI_SCRIPT).chmod(0o700)
     copy_to_outbox(run, folder, folder.parent.parent / REPORTS_OUTBOX)
 

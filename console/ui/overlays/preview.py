@@ -208,8 +208,9 @@ class PreviewForm(Overlay):
 
     def action_offer(self) -> None:
         self._typed_digits = ""
-        for name, value in self.preview.effect.offer.items() if self.preview is not None else ():
-            self.set_value(name, value)
+        if self.preview is not None:
+            for name, value in self.preview.effect.offer.items():
+                self.set_value(name, value)
 
     def action_less(self) -> None:
         self._step_value(-1)

@@ -200,7 +200,8 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
     def footer_keys(self) -> list[tuple[Key, bool]]:
         """Return the keys for the footer, each once, and whether they work. An open dialog leaves only global keys."""
         shown: dict[str, tuple[Key, bool]] = {}
-        for where in self.list_places() if self.overlay is None else (Where.APP,):
+        places = self.list_places() if self.overlay is None else (Where.APP,)
+        for where in places:
             for plain in list_keys(where):
                 key = apply_keymap(plain, self.console.keymap)
                 off = key.fault and self.view.playback is not None  # hidden, not struck through: a record has no faults

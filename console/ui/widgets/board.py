@@ -193,14 +193,15 @@ class Board(ErrorBoundary):
         spans = list[Span]()
         start = 0
         end = 0
-        for span in self._rows[region.y] if region.y < len(self._rows) else ():
-            end += count_cells(span[0])
-            if end <= region.x:
-                start = end
-                continue
-            spans.append(span)
-            if end >= region.x + region.width:
-                break
+        if region.y < len(self._rows):
+            for span in self._rows[region.y]:
+                end += count_cells(span[0])
+                if end <= region.x:
+                    start = end
+                    continue
+                spans.append(span)
+                if end >= region.x + region.width:
+                    break
         return region.y, start, self._build_segments(region.y, spans)
 
     def _build_segments(self, y: int, spans: Sequence[Span]) -> list[Segment]:

@@ -243,7 +243,8 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     middle = max(0, depth - 1) // 2
     is_inside = len(text) <= len(columns)
     centred = columns.start + (len(columns) - len(text)) // 2
-    for left in (centred,) if is_inside else (columns.start - len(text), columns.stop):
+    starts = (centred,) if is_inside else (columns.start - len(text), columns.stop)
+    for left in starts:
         if left < 0 or left + len(text) > len(canvas[0]):
             continue
         if not is_inside and LOSS_CELL in canvas[0][left : left + len(text)]:
@@ -271,7 +272,8 @@ def _draw_mark_words(stems: Sequence[tuple[int, str]], width: int) -> list[Span]
     for column, label in stems:
         row[column] = _draw_mark(label)
     for column, label in stems:
-        for left in (column + 1,) if label.isdecimal() else (column + 2, column - 1 - len(label)):
+        starts = (column + 1,) if label.isdecimal() else (column + 2, column - 1 - len(label))
+        for left in starts:
             beside = [n for n in range(left - 1, left + len(label) + 1) if 0 <= n < width and n != column]
             if left >= 0 and left + len(label) <= width and all(row[n] == _BLANK for n in beside):
                 row[left : left + len(label)] = [(character, row[column][1]) for character in label]
