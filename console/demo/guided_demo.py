@@ -419,7 +419,7 @@ class GuidedDemo:
         """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
         view = self._session.view()
         timer = self._session.timing.fault_timer
-        has_other_incident = any(incident.ended is None for incident in view.incidents)
+        has_other_incident = any(each.running and not each.injection for each in view.timers)
         return (timer is None or not timer.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:
