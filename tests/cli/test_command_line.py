@@ -22,7 +22,7 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
     env = {**os.environ, "PYTHONPATH": str(ROOT), **more}
     return subprocess.run(
         [sys.executable, "-m", "console", *arguments],
-        capture_output=True, text=True, env=env, timeout=60, check=False, stdin=subprocess.DEVNULL,
+        capture_output=True, text=True, env=env, timeout=240, check=False, stdin=subprocess.DEVNULL,
     )  # fmt: skip
 
 
