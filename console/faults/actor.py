@@ -29,6 +29,8 @@ from .platform import get_platform
 from .revert_procedure import Progress, RevertPace, find_worst_outcome
 from .revert_scheduler import RevertScheduler, UndoneListener
 
+FRESH_DATA_POLL_S = 0.5
+
 
 class Actor(LabControl):
     """Injects and reverts faults in one lab.
@@ -81,8 +83,14 @@ class Actor(LabControl):
         """Return what the request would do and whether the guard allows it. Changes nothing."""
         return await self._planner.preview(request, read_cluster)
 
-    async def inject(self, request: InjectionRequest, read_cluster: ClusterReader) -> tuple[Injection, ...] | Refusal:
-        """Ask the guard, write to the journal, act, and verify. Each refusal and each injection gets an audit row."""
+    async def inject(
+        self, request: InjectionRequest, read_cluster: ClusterReader, *, fresh_data_timeout_s: float = 0.0
+    ) -> tuple[Injection, ...] | Refusal:
+        """Ask the guard, write to the journal, act, and verify. Each refusal and each injection gets an audit row.
+
+        Args:
+            fresh_data_timeout_s: How long to wait for fresh data while the guard finds the monitoring stale.
+        """
         kill_switch_count = self._kill_switch_count
         asked = {"kind": request.kind, "target": request.selector, "params": request.params}
 
@@ -90,7 +98,11 @@ class Actor(LabControl):
             return kill_switch_count != self._kill_switch_count
 
         async with self._inject_lock:
+            deadline = asyncio.get_running_loop().time() + fresh_data_timeout_s
             planned = await self._planner.plan(request, read_cluster)
+            while _is_stale(planned) and not is_halted() and asyncio.get_running_loop().time() < deadline:
+                await asyncio.sleep(FRESH_DATA_POLL_S)
+                planned = await self._planner.plan(request, read_cluster)
             if not isinstance(planned, Refusal) and is_halted():
                 planned = Refusal("DISARMED", "the kill switch was pressed in the meantime")
             if isinstance(planned, Refusal):
@@ -207,6 +219,10 @@ class Actor(LabControl):
         """
         if self._before_first is not None and any(not i.state.stuck for i in self.live):
             await self._before_first()
+
+
+def _is_stale(planned: Sequence[Injection] | Refusal) -> bool:
+    return isinstance(planned, Refusal) and planned.code == "STALE_MONITORING"
 
 
 def _describe_failed_start(results: Sequence[Revert]) -> str:

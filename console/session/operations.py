@@ -54,6 +54,7 @@ _DUE_WORDING = {
     InjectionState.REVERTING: ("has no verified revert yet; trying again", "an earlier revert did not end"),
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the engine was late"),
 }
+FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
 NOT_CHECKED = Availability(True, known=False)
 
 
@@ -170,7 +171,7 @@ class Operations:
 
     async def _inject_by_actor(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         assert self.actor is not None
-        return await self.actor.inject(request, self._read_cluster)
+        return await self.actor.inject(request, self._read_cluster, fresh_data_timeout_s=FRESH_DATA_TIMEOUT_S)
 
     def _report_injection(self, injection: Injection, asked: float) -> None:
         began = injection.called if injection.called is not None else asked

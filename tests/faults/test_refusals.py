@@ -19,6 +19,7 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
+from console.storage import audit
 from console.tikv.placement_rules import Placement
 from tests.marks import parametrize_first_quick
 
@@ -96,6 +97,20 @@ async def test_the_majority(bed: Bed, hand: Hand) -> None:
         assert isinstance(refused, Refusal)
         assert refused.code == "QUORUM"
     assert (await bed.inspect("pd1"))["State"]["Status"] == "running"
+
+
+@pytest.mark.thorough
+async def test_injection_waits_for_fresh_monitoring(hand: Hand) -> None:
+    """Data that comes late delays the injection, and leaves no refusal in the audit log."""
+    stale = [Cluster()]
+
+    def read_cluster() -> tuple[Cluster, float]:
+        return stale.pop() if stale else build_monitored_cluster(), time.monotonic()
+
+    done = await hand.actor.inject(InjectionRequest("pause", "tikv1"), read_cluster, fresh_data_timeout_s=60)
+    assert not stale
+    assert not isinstance(done, Refusal)
+    assert [row.action for row in await audit.read_rows(hand.actor.db)] == ["inject"]
 
 
 @pytest.mark.thorough

@@ -58,7 +58,6 @@ from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
 from .run_load import needs_own_load, start_own_load
 
-FRESH_DATA_TIMEOUT_S = 20.0
 NO_CHECK = "NO_CHECK"
 
 StepListener = Callable[[str, str], None]
@@ -129,11 +128,7 @@ class SessionContext:
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         # The file's blast radius can narrow what the console allows, but never widen it.
         narrowed = replace(request, limit=self._experiment.max_targets)
-        end = asyncio.get_running_loop().time() + FRESH_DATA_TIMEOUT_S
-        while isinstance(done := await self._session.operations.inject(narrowed), Refusal):
-            if done.code != "STALE_MONITORING" or asyncio.get_running_loop().time() > end:
-                break
-            await asyncio.sleep(1)  # a busy machine delays answers; a run of minutes need not end for that
+        done = await self._session.operations.inject(narrowed)
         if not isinstance(done, Refusal):
             self._injections += done
         return done
