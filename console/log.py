@@ -58,15 +58,21 @@ def _limit_entry(entry: dict[str, object]) -> str:
     return json.dumps({**entry, **{k: v for k, v in cut.items() if k in entry}}, ensure_ascii=False)
 
 
-def start_logging(home: Path, *, debug: bool = False) -> str:
-    """Log to the data folder from now on. Returns an empty text, or the reason of a failure. Idempotent."""
+def start_logging(home: Path, *, debug: bool = False) -> None:
+    """Log to the data folder from now on. Idempotent.
+
+    Raises OSError, with the file and the reason as its message; entries are discarded then.
+    """
     from logging.handlers import RotatingFileHandler
 
     root = logging.getLogger()
     if any(isinstance(h.formatter, RedactingFormatter) for h in root.handlers):
-        return ""
+        return
     debug = debug or os.environ.get("CHAOS_CONSOLE_DEBUG", "") not in ("", "0")
-    handler: logging.Handler
+    root.setLevel(logging.DEBUG if debug else logging.INFO)
+    for name in _QUIET_LOGGERS:
+        logging.getLogger(name).setLevel(logging.INFO if debug else logging.WARNING)
+    handler: logging.Handler = logging.NullHandler()  # without any, Python would print warnings on the screen
     try:
         home.mkdir(parents=True, exist_ok=True, mode=0o700)
         handler = RotatingFileHandler(
@@ -74,14 +80,7 @@ def start_logging(home: Path, *, debug: bool = False) -> str:
         )
         (home / LOG_FILE).chmod(0o600)
     except OSError as error:
-        # Without any handler Python would print warnings on the screen.
-        handler = logging.NullHandler()
-        why = f"{home / LOG_FILE}: {error.strerror or error}"
-    else:
-        why = ""
-    handler.setFormatter(RedactingFormatter())
-    root.addHandler(handler)
-    root.setLevel(logging.DEBUG if debug else logging.INFO)
-    for name in _QUIET_LOGGERS:
-        logging.getLogger(name).setLevel(logging.INFO if debug else logging.WARNING)
-    return why
+        raise OSError(f"{home / LOG_FILE}: {error.strerror or error}") from error
+    finally:
+        handler.setFormatter(RedactingFormatter())
+        root.addHandler(handler)

@@ -41,7 +41,7 @@ def read_log(home: Path) -> str:
 
 def test_secrets_and_escapes_are_not_written(tmp_path: Path) -> None:
     """The log never has a key or an escape sequence."""
-    assert log.start_logging(tmp_path) == ""
+    log.start_logging(tmp_path)
     TEST_LOGGER.warning("api_key=sk-ant-abcdef123456 at http://me:hidden@pd0:2379 said \x1b[2J\x1b]0;title\x07done")
     try:
         raise ValueError("token=verysecretindeed")
@@ -105,8 +105,8 @@ def test_a_folder_that_cannot_be_written_is_said_and_nothing_is_shown(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "state").write_text("no folder")
-    why = log.start_logging(tmp_path / "state")
-    assert str(tmp_path / "state" / log.LOG_FILE) in why
+    with pytest.raises(OSError, match=str(tmp_path / "state" / log.LOG_FILE)):
+        log.start_logging(tmp_path / "state")
     TEST_LOGGER.warning("nobody reads this")
     assert capsys.readouterr() == ("", "")
     assert (tmp_path / "state").read_text() == "no folder"

@@ -10,6 +10,7 @@ import msgspec
 from console.model.consistency import CheckRequest, CheckState, Verdict, format_counts
 from console.model.crash import Crash
 from console.model.exit_codes import ExitCode
+from console.model.session_api import RefusedError
 from console.session.options import Options
 
 from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
@@ -74,10 +75,15 @@ async def _record_history(options: Options, request: CheckRequest, seconds: floa
         if not as_json:
             for label, text in preview.rows:
                 click.echo(f"{label:<8} {text}", err=bool(seconds))
-        if refusal := await check.start(request) if seconds else preview.refusal:
-            raise CommandError(f"refused: {refusal}", ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE)
         if not seconds:
+            if preview.refusal:
+                raise CommandError(f"refused: {preview.refusal}", ExitCode.REFUSED)
             return None
+        try:
+            await check.start(request)
+        except RefusedError as error:
+            code = ExitCode.REFUSED if preview.refusal else ExitCode.UNREACHABLE
+            raise CommandError(f"refused: {error}", code) from error
         await session.wait_until(lambda: not check.is_running, session.resources.clock.to_real_seconds(seconds))
         state = await check.stop()
         if state is None:

@@ -8,6 +8,7 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.own_load import MAX_RATE, MIN_RATE, READ_SHARE_BY_WORKLOAD, LoadRequest, LoadTick, OwnLoadState
+from console.model.session_api import RefusedError
 from console.session.options import Options
 
 from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
@@ -87,7 +88,7 @@ async def _run_load(
     options: Options, request: LoadRequest, seconds: float, *, as_json: bool
 ) -> tuple[OwnLoadState, list[LoadTick]]:
     """Return the last state of the load, and its seconds. Raises CommandError."""
-    from console.session.load_controller import LoadFailedError, LoadRefusedError
+    from console.session.load_controller import LoadFailedError
 
     ticks: list[LoadTick] = []
     async with run_session(options, "the load has ended") as session:
@@ -96,7 +97,7 @@ async def _run_load(
             description = await load.start(request)
         except LoadFailedError as error:
             raise CommandError(f"the load did not begin: {error}", ExitCode.UNREACHABLE) from error
-        except LoadRefusedError as error:
+        except RefusedError as error:
             raise CommandError(f"refused: {error}", ExitCode.REFUSED) from error
         began = session.now()
 

@@ -146,9 +146,11 @@ def cli(ctx: click.Context, debug: bool) -> None:
     """
     from console import log
 
-    why = log.start_logging(get_state_dir(), debug=debug)
-    if why and debug:
-        raise click.UsageError(f"--debug: the log cannot be written: {why}")
+    try:
+        log.start_logging(get_state_dir(), debug=debug)
+    except OSError as error:
+        if debug:
+            raise click.UsageError(f"--debug: the log cannot be written: {error}") from error
     if ctx.invoked_subcommand is None:
         from .run import run as command
 

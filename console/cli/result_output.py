@@ -39,8 +39,10 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
 
     if junit is not None and html is not None and junit.resolve() == html.resolve():
         raise CommandError(f"--junit and --html both name {junit}", ExitCode.USAGE)
-    if error := _write_files(Results(title, problem=UNFINISHED), junit, html):
-        raise CommandError(error, ExitCode.USAGE)
+    try:
+        _write_files(Results(title, problem=UNFINISHED), junit, html)
+    except OSError as error:
+        raise CommandError(str(error), ExitCode.USAGE) from error
     results = Results(title)
     try:
         code = work(results)
@@ -48,9 +50,13 @@ def collect_results(title: str, junit: Path | None, html: Path | None, work: Cal
         results.problem, results.problem_code = _describe_ending(ending)
         raise
     finally:
-        if error := _write_files(results, junit, html):
+        write_code = ExitCode.OK
+        try:
+            _write_files(results, junit, html)
+        except OSError as error:
             click.echo(f"chaos-console: {error}", err=True)
-    return code or (ExitCode.NOT_RUN if error else ExitCode.OK)
+            write_code = ExitCode.NOT_RUN
+    return code or write_code
 
 
 def _describe_ending(ending: BaseException) -> tuple[str, int]:
@@ -63,8 +69,8 @@ def _describe_ending(ending: BaseException) -> tuple[str, int]:
     return f"{type(ending).__name__}: {ending}", ExitCode.NOT_RUN
 
 
-def _write_files(results: Results, junit: Path | None, html: Path | None) -> str:
-    """Write the files that were asked for, and return why one could not be written, or an empty text."""
+def _write_files(results: Results, junit: Path | None, html: Path | None) -> None:
+    """Write each file that was asked for. Raises OSError, which names those that could not be written."""
     from console.reports.result_page import build_page
     from console.reports.results import build_junit
 
@@ -76,7 +82,8 @@ def _write_files(results: Results, junit: Path | None, html: Path | None) -> str
                 path.write_text(build(results), encoding="utf-8")
         except OSError as error:
             errors.append(f"{path} cannot be written: {error.strerror or error}")
-    return "; ".join(errors)
+    if errors:
+        raise OSError("; ".join(errors))
 
 
 def find_route(name: str) -> AlertRoute:

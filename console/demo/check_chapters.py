@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from console.model.consistency import CELL_BY_FUNCTION, CheckRequest, CheckState, Verdict, format_counts
 from console.model.exit_codes import ExitCode
+from console.model.session_api import RefusedError
 
 from .script import ScriptChapter
 from .stage import DemoStage
@@ -38,7 +39,9 @@ class CheckChapters:
 
     async def start_in_background(self) -> None:
         """Start the check unless one runs. Where it is refused the demo goes on, and its card says so."""
-        if refusal := await self._start_unless_running():
+        try:
+            await self._start_unless_running()
+        except RefusedError as refusal:
             self._stage.print_line(f"the data is not checked: {refusal}")
             self._session.report_act(f"the data is not checked: {refusal}")
 
@@ -102,24 +105,29 @@ class CheckChapters:
                 self._note_deviation(f"the check found a violation: {state.analysis.reason}")
 
     async def _ensure_running(self) -> ExitCode | None:
-        if refusal := await self._start_unless_running():
+        try:
+            await self._start_unless_running()
+        except RefusedError as refusal:
             self._note_deviation(f"the check was refused: {refusal}")
             return ExitCode.REFUSED
         return None
 
-    async def _start_unless_running(self) -> str:
-        """Start a check unless one runs, and return why it is refused.
+    async def _start_unless_running(self) -> None:
+        """Start a check unless one runs. Raises RefusedError.
 
         A check that has found a violation keeps that verdict, so it is replaced.
         """
         if self.is_violated():
             await self.end_check()
         if self._session.consistency.is_running:
-            return ""
-        refusal = await self._session.consistency.start(CheckRequest())
-        self.is_refused = bool(refusal)
-        self._is_ours = not refusal
-        return refusal
+            return
+        try:
+            await self._session.consistency.start(CheckRequest())
+        except RefusedError:
+            self.is_refused = True
+            raise
+        self.is_refused = False
+        self._is_ours = True
 
     def is_violated(self) -> bool:
         """Return whether the latest check has found a violation."""

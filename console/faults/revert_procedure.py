@@ -167,7 +167,7 @@ def get_landing_seconds(injection: Injection) -> float:
 async def _mark_reverting(journal: Journal, injection: Injection, reason: str) -> Injection:
     """Write to the journal that the revert begins.
 
-    A journal that cannot be written does not delay the revert. Raises OvertakenError.
+    A journal that cannot be written does not delay the revert. Raises ConcurrentUpdateError.
     """
     try:
         return await journal.move(injection, InjectionEvent.REVERT_BEGAN, reason)
@@ -191,7 +191,7 @@ class _ResultRecorder:
     async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect.
 
-        Raises OvertakenError.
+        Raises ConcurrentUpdateError.
         """
         outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
@@ -206,11 +206,15 @@ class _ResultRecorder:
                 f"effect: watched for {left:.0f} s more"
             )
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
-        unwritten = await self.journal.end(
-            self.injection, event, stored, verified=verified, lands_boot=self.injection.lands_boot
-        )
-        note = f"{detail} (the journal could not be written: {unwritten})" if unwritten else detail
-        return self.build_result(outcome, note, verified)
+        try:
+            await self.journal.end(
+                self.injection, event, stored, verified=verified, lands_boot=self.injection.lands_boot
+            )
+        except ConcurrentUpdateError:
+            raise
+        except StorageError as error:
+            detail += f" (the journal could not be written: {error})"
+        return self.build_result(outcome, detail, verified)
 
     def build_result(self, outcome: Outcome, detail: str, verified: tuple[str, ...] = ()) -> Revert:
         """Return the result for the caller."""
@@ -235,7 +239,7 @@ async def _undo_and_verify(
     on_undone: Callable[[Injection], None] | None,
     pace: RevertPace,
 ) -> Revert:
-    """Revert a fault that may be in effect. Raises OvertakenError if another process has done so meanwhile."""
+    """Revert a fault that may be in effect. Raises ConcurrentUpdateError if another process has done so meanwhile."""
     was_undone = recorder.injection.state.undone
     try:
         injection = recorder.injection = await _mark_reverting(recorder.journal, recorder.injection, reason)

@@ -18,6 +18,10 @@ from .ticket import Ticket, TicketAct, TicketEntry
 from .view import ComponentDetails, ExperimentEntry, View
 
 
+class RefusedError(Exception):
+    """A check, a load or an experiment was not started, or a rollback not confirmed. The message is one line."""
+
+
 class UnavailableError(Exception):
     """Stored data cannot be shown: it cannot be read, the session has none, or it is a secret for now.
 
@@ -157,8 +161,8 @@ class ConsistencyApi(Protocol):
     async def preview(self, request: CheckRequest) -> CheckPreview:
         """Return what a check would do, and why it cannot start; the cluster is not touched."""
 
-    async def start(self, request: CheckRequest) -> str:
-        """Start a check, and wait until it records. Returns an empty text. Raises UnavailableError."""
+    async def start(self, request: CheckRequest) -> CheckState:
+        """Start a check, and wait until it records. Raises RefusedError."""
 
     def set_stale_reads(self, on: bool) -> bool:
         """Let reads go to followers, or to leaders again. Returns False if no check runs."""
@@ -209,11 +213,11 @@ class Live(Protocol):
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments that can be run here."""
 
-    def run_experiment(self, name: str) -> str:
-        """Begin an experiment; `View.experiment` shows its progress. Returns an empty text. Raises UnavailableError."""
+    def run_experiment(self, name: str) -> None:
+        """Begin an experiment; `View.experiment` shows its progress. Raises RefusedError."""
 
-    async def confirm_rollback(self) -> str:
-        """Confirm the rollback of the last run in the audit log; return an empty text. Raises UnavailableError."""
+    async def confirm_rollback(self) -> None:
+        """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
 
 
 class Transport(Protocol):

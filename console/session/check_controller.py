@@ -27,6 +27,7 @@ from console.model.consistency import (
 )
 from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
 from console.model.session_events import Noted
 
 from .client_controller import ClientController
@@ -60,20 +61,26 @@ class CheckController(ClientController[CheckState]):
         except PlatformError as error:
             return CheckPreview(refusal=str(error))
 
-    async def start(self, request: CheckRequest) -> str:
-        """Start a check and wait until it records. Returns why it does not, or an empty text."""
-        async with self._starting:
-            preview = await self.preview(request)
-            refusal = preview.refusal or await self._start_process(request, preview)
-        if refusal:
+    async def start(self, request: CheckRequest) -> CheckState:
+        """Start a check and wait until it records. Raises RefusedError."""
+        try:
+            async with self._starting:
+                await self._start_process(request)
+        except RefusedError as error:
             if self._resources.actor is not None:
-                await self._resources.actor.record_action("refused", kind="check", code="CHECK", why=refusal)
-            return refusal
+                await self._resources.actor.record_action("refused", kind="check", code="CHECK", why=str(error))
+            raise
         await self._has_begun.wait()
         state = self.state
-        return "" if state is None or state.is_running else state.error or "the check was stopped"
+        assert state is not None, "the start of the process has set it"
+        if not state.is_running:
+            raise RefusedError(state.error or "the check was stopped")
+        return state
 
-    async def _start_process(self, request: CheckRequest, preview: CheckPreview) -> str:
+    async def _start_process(self, request: CheckRequest) -> None:
+        preview = await self.preview(request)
+        if preview.refusal:
+            raise RefusedError(preview.refusal)
         resources = self._resources
         actor = self._resources.actor
         assert actor is not None
@@ -97,11 +104,10 @@ class CheckController(ClientController[CheckState]):
             await asyncio.to_thread(remove_old_histories, actor.db.path, resources.settings.record)
             self._process = await asyncio.to_thread(resources.start_recorder, config)
         except (PlatformError, OSError) as error:
-            return f"the recorder did not start: {error}"
+            raise RefusedError(f"the recorder did not start: {error}") from error
         self._has_begun.clear()
         self._pass_on(CheckState(run, began=clock.now(), stale_reads=request.stale_reads))
         self._following = asyncio.create_task(self._follow(self._process), name="consistency check")
-        return ""
 
     async def _follow(self, process: RunningClient[CheckState]) -> None:
         try:

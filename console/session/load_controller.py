@@ -17,6 +17,7 @@ from console.model.consistency import CheckPreview, format_database
 from console.model.observation import OWN_LOAD, Observation
 from console.model.own_load import LOAD_RUN_SUFFIX, LoadPhase, LoadRequest, OwnLoadState, describe_workload
 from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
 from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
 from console.own_load.config import LoadConfig, count_threads, preview_load
@@ -29,11 +30,7 @@ LOOK_PERIOD_S = 1.0  # between two looks for the load of another process
 HEAR_PERIOD_S = 0.1  # while there is one; a report is dated when it is heard
 
 
-class LoadRefusedError(Exception):
-    """A load was not started; the message is one line with the reason."""
-
-
-class LoadFailedError(LoadRefusedError):
+class LoadFailedError(RefusedError):
     """A load was allowed, and could not begin."""
 
 
@@ -71,7 +68,7 @@ class LoadController(ClientController[OwnLoadState]):
     async def start(self, request: LoadRequest) -> str:
         """Start a load in place of this session's present one, and wait until it sends requests.
 
-        Returns what runs. Raises LoadRefusedError.
+        Returns what runs. Raises RefusedError.
         """
         actor = self._resources.actor
         async with self._starting:
@@ -79,7 +76,7 @@ class LoadController(ClientController[OwnLoadState]):
             if preview.refusal:
                 if actor is not None:
                     await actor.record_action("refused", kind="load", code="LOAD", why=preview.refusal)
-                raise LoadRefusedError(preview.refusal)
+                raise RefusedError(preview.refusal)
             await self.stop()
             config = await self._start_process(request, preview)
         await self._has_begun.wait()

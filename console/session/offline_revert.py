@@ -200,9 +200,8 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
                 messages = describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets))
                 for sentence, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
                     (reverts.failed if failed else reverts.swept).append(f"{known.project}: {sentence}")
-                reverts.damages += [
-                    f"{known.project}: {text}" for text in (await platform.find_drift(lab) if damaged else [])
-                ]
+                if damaged:
+                    reverts.damages += [f"{known.project}: {text}" for text in await platform.find_drift(lab)]
         except (PlatformError, TlsError) as error:
             reverts.unchecked.append(f"{known.project}: {error}")
 

@@ -28,6 +28,7 @@ from console.model.fault import (
 )
 from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
 from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
 from console.model.session_events import (
     FaultRemoved,
     Injected,
@@ -44,7 +45,7 @@ from . import game_master
 from .check_controller import CheckController
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
-from .load_controller import LoadController, LoadRefusedError
+from .load_controller import LoadController
 from .resources import SessionResources
 from .verdict import find_diagnosed_incident, score_diagnosis, score_injection
 
@@ -384,7 +385,7 @@ class Operations:
         if on:
             try:
                 return f"load on: {await load.start(request)}"
-            except LoadRefusedError as error:
+            except RefusedError as error:
                 return f"no load: {error}"
         if not load.is_running:
             heartbeat = read_own_load(self.actor.lab)
@@ -421,15 +422,19 @@ class Operations:
         experiments = self._resources.experiments
         return experiments.list_experiments() if experiments is not None else ()
 
-    def run_experiment(self, name: str) -> str:
-        """Start an experiment; return an empty text, or one line why it cannot start."""
+    def run_experiment(self, name: str) -> None:
+        """Start an experiment. Raises RefusedError."""
         experiments = self._resources.experiments
-        return experiments.begin(name) if experiments is not None else "no experiment can be run here"
+        if experiments is None:
+            raise RefusedError("no experiment can be run here")
+        experiments.begin(name)
 
-    async def confirm_rollback(self) -> str:
-        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+    async def confirm_rollback(self) -> None:
+        """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
         experiments = self._resources.experiments
-        return await experiments.confirm_rollback() if experiments is not None else "no experiment has run here"
+        if experiments is None:
+            raise RefusedError("no experiment has run here")
+        await experiments.confirm_rollback()
 
 
 def _build_refused_preview(kind: str, refusal: Refusal) -> Preview:

@@ -34,11 +34,11 @@ class Experiments(Protocol):
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         """Return the experiments that can be run."""
 
-    def begin(self, name: str) -> str:
-        """Start an experiment; return an empty text, or one line why it cannot start."""
+    def begin(self, name: str) -> None:
+        """Start an experiment. Raises RefusedError."""
 
-    async def confirm_rollback(self) -> str:
-        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+    async def confirm_rollback(self) -> None:
+        """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
 
 
 @dataclass

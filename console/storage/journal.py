@@ -91,8 +91,8 @@ class Journal:
     async def move(self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Any) -> Injection:
         """Write the event's state and `changes` durably, and return the changed injection.
 
-        Raises OvertakenError if the event is not allowed in the journal's state, or if another process has reverted the
-        injection meanwhile, and StorageError if nothing can be written.
+        Raises ConcurrentUpdateError if the event is not allowed in the journal's state, or if another process has
+        reverted the injection meanwhile, and StorageError if nothing can be written.
         """
         after = replace(injection, state=event.after, note=note or injection.note, **changes)
         reopens = after.state.live and injection.state.live
@@ -101,8 +101,8 @@ class Journal:
     async def hand_over(self, injection: Injection, owner: str, note: str) -> Injection:
         """Write the new owner, and return the changed injection.
 
-        Raises OvertakenError if the journal has another state than `injection`, and StorageError if nothing can be
-        written.
+        Raises ConcurrentUpdateError if the journal has another state than `injection`, and StorageError if nothing can
+        be written.
         """
         after = replace(injection, owner=owner, note=note)
         return await self._write_change(after, injection.state, note, ("owner", "note"))
@@ -148,20 +148,19 @@ class Journal:
         except StorageError as error:
             LOG.warning("the command of %s may stay in the database's log: %s", ended.id, error)
 
-    async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> str:
+    async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> None:
         """Write how a revert ended.
 
-        Returns an empty string, or why it could not be written: then the result is kept in memory until `write_pending`
-        writes it. Raises OvertakenError.
+        Raises ConcurrentUpdateError. After any other StorageError the result is kept in memory until `write_pending`
+        writes it.
         """
         try:
             await self.move(injection, event, note, **changes)
         except ConcurrentUpdateError:
             raise
-        except StorageError as error:
+        except StorageError:
             self._unwritten[injection.id] = replace(injection, state=event.after, note=note, **changes)
-            return str(error)
-        return ""
+            raise
 
     @property
     def behind(self) -> bool:

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from console.model.consistency import CheckRequest
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.own_load import parse_load_request
-from console.model.session_api import Demo, Live, SessionApi
+from console.model.session_api import Demo, Live, RefusedError, SessionApi
 
 from .base_app import BaseApp
 from .formatting import format_seconds
@@ -265,7 +265,9 @@ class IntentRunner:
             self._start_worker(self._start_check(live, request), "start check")
 
     async def _start_check(self, live: Live, request: CheckRequest) -> None:
-        if refusal := await live.check.start(request):
+        try:
+            await live.check.start(request)
+        except RefusedError as refusal:
             self._app.show_notice(f"refused: {refusal}", "warn")
 
     async def _stop_check(self, live: Live) -> None:

@@ -48,7 +48,7 @@ async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
         session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
         try:
             check = session.consistency
-            assert await check.start(CheckRequest()) == ""
+            await check.start(CheckRequest())
             assert await session.wait_until(lambda: bool(check.state and check.state.analysis.checked > 50), TIMEOUT_S)
             assert count_keys(server) > 0
             state = await check.stop()

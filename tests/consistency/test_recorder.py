@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -31,6 +32,7 @@ from console.model.consistency import (
 )
 from console.model.fault import InjectionRequest, Refusal
 from console.model.fault_catalogue import FAULTS
+from console.model.session_api import RefusedError
 from console.model.vocabulary import FaultWord
 from console.session.live import Session
 from console.settings import Settings
@@ -173,8 +175,9 @@ def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(40)
-            assert await session.consistency.start(CheckRequest()) == ""
-            assert "running already" in await session.consistency.start(CheckRequest())
+            await session.consistency.start(CheckRequest())
+            with pytest.raises(RefusedError, match="running already"):
+                await session.consistency.start(CheckRequest())
             await asyncio.sleep(40)
             assert session.view().incidents == ()
             assert session.consistency.state is not None
@@ -215,7 +218,8 @@ def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
                 del world.find_container("tikv2").labels["chaos-console.allow"]
             elif obstacle.startswith("/"):
                 world.pd.registered[obstacle.encode()] = b"{}"
-            assert reason in await session.consistency.start(CheckRequest())
+            with pytest.raises(RefusedError, match=re.escape(reason)):
+                await session.consistency.start(CheckRequest())
             assert (len(world.raft.regions), world.raw.committed, session.consistency.state) == (spec.regions, {}, None)
             insisted = await session.consistency.preview(CheckRequest(is_raw=True))
             assert (insisted.refusal == "") is (obstacle == "unknown load")
@@ -242,7 +246,7 @@ def test_a_store_gets_keys_again_or_a_fault_on_it_is_not_tested(
         async with open_virtual_session(1, cluster=ClusterSpec(target=200)) as session:
             await asyncio.sleep(5)
             check = session.consistency
-            assert await check.start(CheckRequest()) == ""
+            await check.start(CheckRequest())
             if not may_lead:
                 monkeypatch.setattr(keys, "spread_leaders", decline)
             world = get_world_lab(session).world

@@ -15,6 +15,7 @@ from console.experiments.runs.in_session import install_experiments
 from console.experiments.validation import check_experiment
 from console.model.experiment import Experiment, Status
 from console.model.fault import Outcome
+from console.model.session_api import RefusedError
 from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import SafetySettings, Settings
@@ -128,7 +129,8 @@ async def test_a_disarmed_session_measures_no_baseline(tmp_path: Path) -> None:
         await session.start()
         install_experiments(session, tmp_path)
         await session.operations.revert_all("enough")
-        assert "arm it first" in session.operations.run_experiment("domain-n-1")
+        with pytest.raises(RefusedError, match="arm it first"):
+            session.operations.run_experiment("domain-n-1")
         db = session.resources.database
         run = await run_experiment(session, load_experiment("domain-n-1"), tmp_path, db, lambda what, said: None)
         assert (run.refused, run.samples) == ("DISARMED", ())

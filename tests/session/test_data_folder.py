@@ -33,7 +33,7 @@ def start_log() -> None:
     before = root.handlers[:]
     root.handlers.clear()
     try:
-        raise OSError(log.start_logging(get_state_dir()))
+        log.start_logging(get_state_dir())
     finally:
         root.handlers[:] = before
 

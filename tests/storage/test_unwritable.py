@@ -118,7 +118,8 @@ async def test_how_a_revert_ended_is_kept_until_it_can_be_written(small_disk: Sm
     db = await Database.open_in(small_disk.folder)
     journal = Journal(db, "lab/1")
     (live,) = await journal.list_live()
-    assert "the disk is full" in await journal.end(live, InjectionEvent.RECOVERED, "put back")
+    with pytest.raises(StorageError, match="the disk is full"):
+        await journal.end(live, InjectionEvent.RECOVERED, "put back")
     assert (await journal.list_live(), journal.behind) == ([], True)
     small_disk.free()
     assert await db.attach()

@@ -138,9 +138,8 @@ class FakeConsistency:
     async def preview(self, request: CheckRequest) -> CheckPreview:
         return CheckPreview(fakes.CHECK_PREVIEW_ROWS, self.session.refusal.reason if self.session.refusal else "")
 
-    async def start(self, request: CheckRequest) -> str:
+    async def start(self, request: CheckRequest) -> None:
         self.session._record("start check", request)
-        return ""
 
     def set_stale_reads(self, on: bool) -> bool:
         self.session._record("stale reads", on)
@@ -270,13 +269,11 @@ class FakeSession:
     def list_experiments(self) -> tuple[ExperimentEntry, ...]:
         return fakes.EXPERIMENTS
 
-    async def confirm_rollback(self) -> str:
+    async def confirm_rollback(self) -> None:
         self._record("confirm_rollback")
-        return ""
 
-    def run_experiment(self, name: str) -> str:
+    def run_experiment(self, name: str) -> None:
         self._record("run_experiment", name)
-        return ""
 
     @property
     def lookups(self) -> FakeSession:

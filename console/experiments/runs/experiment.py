@@ -42,6 +42,7 @@ from console.model.fault import Injection, InjectionRequest, InjectionState, Out
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.platform import PlatformError
+from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
 from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
 from console.observe.instance_facts import ENVIRONMENT_LABEL
@@ -174,10 +175,10 @@ class SessionContext:
     async def start_check(self) -> CheckState | Refusal:
         check = self._session.consistency
         oracles = list_oracles(self._experiment.criteria)
-        why = await check.start(CheckRequest(oracles=oracles, settle_s=self._experiment.recovery_s))
-        return (
-            Refusal(NO_CHECK, f"the consistency check cannot start: {why}") if why or not check.state else check.state
-        )
+        try:
+            return await check.start(CheckRequest(oracles=oracles, settle_s=self._experiment.recovery_s))
+        except RefusedError as error:
+            return Refusal(NO_CHECK, f"the consistency check cannot start: {error}")
 
     def set_stale_reads(self, on: bool) -> None:
         self._session.consistency.set_stale_reads(on)

@@ -43,6 +43,7 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         severity = "critical"
         finding = f"rollback {run.rollback.value}"
         await asyncio.to_thread(_write_file, folder / "escalation.md", contact, run)
+    evidence = (run.why,) if is_reverted else run.reverts
     snapshot = tickets.IncidentSnapshot(
         lab=lab,
         project=run.project,
@@ -52,7 +53,7 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         severity=severity,
         began_wall=run.ended_wall,
         now_wall=run.ended_wall,
-        evidence=[clean_line(r, 400) for r in ((run.why,) if is_reverted else run.reverts)],
+        evidence=[clean_line(r, 400) for r in evidence],
         diagnosis={"narrative": f"{run.experiment.title}: {run.why}", "action": f"on call: {contact}"},
         record=run.record,
     )

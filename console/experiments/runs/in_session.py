@@ -12,6 +12,7 @@ from console.model.experiment import CriterionVerdict, Experiment, GateResult, R
 from console.model.fault import Outcome
 from console.model.measures import SAMPLED_MEASURES, Measure
 from console.model.run_behaviour import find_phase_median
+from console.model.session_api import RefusedError
 from console.model.text import clean_line
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.session.live import Session
@@ -95,49 +96,47 @@ class LibraryExperiments:
         """Return the experiments of the library."""
         return tuple(_build_entry(e) for e in _load_library())
 
-    def begin(self, name: str) -> str:
-        """Start an experiment; return an empty text, or one line why it cannot start."""
+    def begin(self, name: str) -> None:
+        """Start an experiment. Raises RefusedError."""
         from .experiment import audit_refusal, find_disarmed_refusal
 
         experiment = next((e for e in _load_library() if e.name == name), None)
         actor = self._session.resources.actor
         if experiment is None:
-            return f"no experiment {clean_line(name, 60)}"
+            raise RefusedError(f"no experiment {clean_line(name, 60)}")
         if self.run is not None and self.run.running:
-            return f"{self.run.name} is still running"
+            raise RefusedError(f"{self.run.name} is still running")
         if actor is None:
-            return self._session.resources.no_actor_reason
+            raise RefusedError(self._session.resources.no_actor_reason)
         if actor.policy.read_only:
-            return f"this console is read-only: {actor.policy.read_only}"
+            raise RefusedError(f"this console is read-only: {actor.policy.read_only}")
         if (refusal := find_disarmed_refusal(self._session, experiment)) is not None:
             self._session.start_task("experiment refused", audit_refusal(self._session, experiment, refusal))
-            return refusal.reason
+            raise RefusedError(refusal.reason)
         if experiment.max_targets > actor.policy.limit:
-            return f"{name} takes {experiment.max_targets} targets; the limit here is {actor.policy.limit}"
+            raise RefusedError(f"{name} takes {experiment.max_targets} targets; the limit here is {actor.policy.limit}")
         experiment = experiment.add_approver(f"{actor.policy.who}, at the screen")  # by the second `enter`
         self.run = ExperimentRun(name, self._session.now())
         self._session.start_task("experiment", self._run_experiment(experiment))
-        return ""
 
-    async def confirm_rollback(self) -> str:
-        """Confirm the rollback of the last run in the audit log; return an empty text, or one line why not."""
+    async def confirm_rollback(self) -> None:
+        """Confirm the rollback of the last run in the audit log. Raises RefusedError."""
 
         from .verification import check_cluster
 
         actor = self._session.resources.actor
         if actor is None or self.run is None or not self.run.awaits_confirmation:
-            return "there is no rollback to confirm"
+            raise RefusedError("there is no rollback to confirm")
         checks = check_cluster(self._session.view().cluster)
         if (failed := next((c for c in checks if c.passed is False), None)) is not None:
-            return f"not confirmed, as a check has failed: {failed.name}: {failed.message}"
+            raise RefusedError(f"not confirmed, as a check has failed: {failed.name}: {failed.message}")
         row = {"id": self._run_id, "unchecked": sum(c.passed is None for c in checks), "checked": "cluster"}
         try:
             await audit.append(self._db, actor.policy.who, "confirm", row)
         except StorageError as error:
-            return f"not confirmed: {error}"
+            raise RefusedError(f"not confirmed: {error}") from error
         self._update_run(awaits_confirmation=False)
         self._session.report_act(f"the rollback of run {self._run_id} is confirmed")
-        return ""
 
     async def _run_experiment(self, experiment: Experiment) -> None:
         from .experiment import run_experiment

@@ -119,10 +119,10 @@ class KubePods:
 
     async def _publish(self, facts: InstanceFacts) -> InstanceFacts:
         path = f"{self.path}/{facts.name}"
-        ports = {
-            port: ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
-            for port in (list_ports(facts.role) if facts.host else ())  # nothing listens before a pod has a node
-        }
+        ports = {}
+        if facts.host:  # nothing listens before a pod has a node
+            for port in list_ports(facts.role):
+                ports[port] = ("127.0.0.1", await self.bridge.open(path, int(port.partition("/")[0]), facts.addresses))
         zone = facts.zone or str(self._labels_by_node.get(facts.host, {}).get(ZONE_LABEL, ""))
         return replace(facts, published=ports, zone=zone)
 

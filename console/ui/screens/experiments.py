@@ -6,6 +6,7 @@ from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
+from console.model.session_api import RefusedError
 from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, View
 from console.ui.host import BLANK_VIEW
@@ -67,9 +68,15 @@ class RunScreen(ConsoleScreen):
         self.run_worker(self._confirm_rollback(), name="confirm", group="confirm")
 
     async def _confirm_rollback(self) -> None:
-        if (live := self.console.live) is not None:
-            refusal = await live.confirm_rollback()
-            self.console.show_notice(refusal or "confirmed in the audit log", "warn" if refusal else "good")
+        live = self.console.live
+        if live is None:
+            return
+        try:
+            await live.confirm_rollback()
+        except RefusedError as error:
+            self.console.show_notice(str(error), "warn")
+        else:
+            self.console.show_notice("confirmed in the audit log", "good")
 
 
 def _awaits_confirmation(view: View) -> bool:
@@ -214,8 +221,11 @@ class ExperimentsScreen(ConsoleScreen):
             )
         else:
             self._confirming = ""
-            refusal = live.run_experiment(entry.name)
-            self.console.show_notice(refusal or f"{entry.name} started", "warn" if refusal else "good")
-            if not refusal:
+            try:
+                live.run_experiment(entry.name)
+            except RefusedError as error:
+                self.console.show_notice(str(error), "warn")
+            else:
+                self.console.show_notice(f"{entry.name} started", "good")
                 self._open_run()
         self._show_selected()

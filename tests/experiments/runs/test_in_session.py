@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,6 +18,7 @@ from console.experiments.runs.in_session import LibraryExperiments, install_expe
 from console.model.cluster import Cluster, Regions
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run, Sample, Status
 from console.model.fault import Outcome
+from console.model.session_api import RefusedError
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
 
@@ -119,10 +121,12 @@ async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execut
         await stage.wait_until_ended()
         assert ours.run is not None
         ours.run = replace(ours.run, awaits_confirmation=True)
-        assert "1 down-peer" in await ours.confirm_rollback()
+        with pytest.raises(RefusedError, match="1 down-peer"):
+            await ours.confirm_rollback()
         stage.cluster = Cluster(regions=Regions(12))
-        assert await ours.confirm_rollback() == ""
-        assert await ours.confirm_rollback() == "there is no rollback to confirm"
+        await ours.confirm_rollback()
+        with pytest.raises(RefusedError, match="there is no rollback to confirm"):
+            await ours.confirm_rollback()
         assert [(row.actor, row.action) for row in await audit.read_rows(db)] == [("ann", "confirm")]
     finally:
         await db.close()
@@ -132,7 +136,7 @@ async def test_a_run_is_seen_as_it_goes_and_as_it_ended(execution: Execution) ->
     stage, during = ExperimentSession(), list[Any]()
     ours = create_experiments(stage)
     execution.while_running = lambda: during.append(ours.run)
-    assert ours.begin(ONE_TARGET) == ""
+    ours.begin(ONE_TARGET)
     await stage.wait_until_ended()
     (seen,) = during
     assert (seen.running, seen.phase) == (True, "fault")
@@ -151,7 +155,7 @@ async def test_who_runs_one_that_changes_data_approves_it(execution: Execution) 
     """The operator's name is added to those in the file."""
     stage = ExperimentSession()
     for name in ("data-no-loss-on-crash", ONE_TARGET):
-        assert create_experiments(stage).begin(name) == ""
+        create_experiments(stage).begin(name)
     await stage.wait_until_ended()
     assert "ann, at the screen" in execution.approved[0]
     assert execution.approved[1] == ""
@@ -173,7 +177,8 @@ async def test_who_runs_one_that_changes_data_approves_it(execution: Execution) 
 def test_what_cannot_be_begun_says_why(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
     """No task is started in the session."""
     ours = create_experiments(stage)
-    assert ours.begin(name) == why
+    with pytest.raises(RefusedError, match=re.escape(why)):
+        ours.begin(name)
     assert ours.run is None
     assert stage.beside == []
 
@@ -181,12 +186,13 @@ def test_what_cannot_be_begun_says_why(execution: Execution, stage: ExperimentSe
 async def test_one_at_a_time(execution: Execution) -> None:
     stage = ExperimentSession()
     ours, execution.hold = create_experiments(stage), asyncio.Event()
-    assert ours.begin(ONE_TARGET) == ""
+    ours.begin(ONE_TARGET)
     await asyncio.sleep(0)
-    assert ours.begin(ONE_TARGET) == f"{ONE_TARGET} is still running"
+    with pytest.raises(RefusedError, match=re.escape(f"{ONE_TARGET} is still running")):
+        ours.begin(ONE_TARGET)
     execution.hold.set()
     await stage.wait_until_ended()
-    assert ours.begin(ONE_TARGET) == ""
+    ours.begin(ONE_TARGET)
     await stage.wait_until_ended()
     assert execution.asked == [ONE_TARGET, ONE_TARGET]
 
