@@ -267,14 +267,14 @@ def remove_cluster_settings(settings: Settings) -> Settings:
 
 def get_config_path() -> Path:
     """Return the path of the settings file."""
-    given = os.environ.get("CHAOS_CONSOLE_CONFIG")
-    return Path(given) if given else Path(platformdirs.user_config_path(APP_NAME)) / "config.toml"
+    given_path = os.environ.get("CHAOS_CONSOLE_CONFIG")
+    return Path(given_path) if given_path else Path(platformdirs.user_config_path(APP_NAME)) / "config.toml"
 
 
 def get_state_dir() -> Path:
     """Return the data folder, with journal, audit log and flight records (0700)."""
-    given = os.environ.get("CHAOS_CONSOLE_HOME")
-    return Path(given) if given else Path(platformdirs.user_state_path(APP_NAME))
+    given_path = os.environ.get("CHAOS_CONSOLE_HOME")
+    return Path(given_path) if given_path else Path(platformdirs.user_state_path(APP_NAME))
 
 
 def load_settings(path: Path | None = None) -> Settings:
@@ -305,8 +305,8 @@ def _convert_quantities(tables: dict[str, object]) -> None:
     from console.model.quantity import parse_quantity
 
     for (table, name), unit in UNIT_BY_FIELD.items():
-        given = tables.get(table)
-        entries = given if isinstance(given, list) else [given]
+        given_table = tables.get(table)
+        entries = given_table if isinstance(given_table, list) else [given_table]
         for fields in entries:
             if isinstance(fields, dict) and isinstance(text := fields.get(name), str):
                 try:

@@ -35,24 +35,26 @@ class LogStream:
 
     def read_blocks(self) -> Iterator[bytes]:
         """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""
-        rest = b""
+        partial_line = b""
         size = 0
         for piece in self._read_text():
             size += len(piece)
-            text = rest + piece.replace(b"\0", b"")  # a crash or a rotation leaves runs of zeroes
-            held = b"\r" if text.endswith(b"\r") else b""  # its line feed may be in the next piece
-            lines, end, rest = text.removesuffix(held).replace(b"\r\n", b"\n").replace(b"\r", b"\n").rpartition(b"\n")
-            if len(rest) > caps.MAX_LINE_LENGTH:
-                rest = rest[: caps.MAX_LINE_LENGTH]
+            text = partial_line + piece.replace(b"\0", b"")  # a crash or a rotation leaves runs of zeroes
+            trailing_cr = b"\r" if text.endswith(b"\r") else b""  # its line feed may be in the next piece
+            lines, end, partial_line = (
+                text.removesuffix(trailing_cr).replace(b"\r\n", b"\n").replace(b"\r", b"\n").rpartition(b"\n")
+            )
+            if len(partial_line) > caps.MAX_LINE_LENGTH:
+                partial_line = partial_line[: caps.MAX_LINE_LENGTH]
                 self.gaps[f"Of very long lines only the first {caps.MAX_LINE_LENGTH:,} bytes were read."] = None
-            rest += held
+            partial_line += trailing_cr
             if end:
                 yield lines + end
             if size > caps.LOG_FILE.most_bytes:
                 self.gaps[f"Only the first {caps.LOG_FILE.size_text} were read."] = None
                 return
-        if rest:
-            yield rest.removesuffix(b"\r") + b"\n"
+        if partial_line:
+            yield partial_line.removesuffix(b"\r") + b"\n"
 
     def _read_text(self) -> Iterator[bytes]:
         pieces = iter(lambda: self._stream.read(BLOCK_BYTES), b"")
@@ -79,13 +81,13 @@ class LogStream:
         """Yield the content of one or more joined files of gzip, up to a damage."""
         unpacker = zlib.decompressobj(wbits=31)
         try:
-            for packed in pieces:
-                while packed:
+            for packed_bytes in pieces:
+                while packed_bytes:
                     if unpacker.eof:
                         unpacker = zlib.decompressobj(wbits=31)
-                    if content := unpacker.decompress(packed, BLOCK_BYTES):
+                    if content := unpacker.decompress(packed_bytes, BLOCK_BYTES):
                         yield content
-                    packed = unpacker.unused_data if unpacker.eof else unpacker.unconsumed_tail
+                    packed_bytes = unpacker.unused_data if unpacker.eof else unpacker.unconsumed_tail
             if content := unpacker.flush():
                 yield content
         except zlib.error:

@@ -28,22 +28,22 @@ def resolve_secret(reference: str, environ: Mapping[str, str] | None = None) -> 
     environ = os.environ if environ is None else environ
     kind, _, rest = reference.partition(":")
     if kind == "env":
-        found = environ.get(rest, "").strip()
-        if not found:
+        secret = environ.get(rest, "").strip()
+        if not secret:
             raise MissingSecretError(f"environment variable {rest} is not set")
     elif kind == "secret":
         try:
-            found = text_file.read_text_file(Path(rest).expanduser(), caps.SECRET_FILE).strip()
+            secret = text_file.read_text_file(Path(rest).expanduser(), caps.SECRET_FILE).strip()
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
             raise MissingSecretError(f"{rest} cannot be read: {reason}") from error
     elif kind == "vault":
-        found = _read_from_vault(rest, environ)
+        secret = _read_from_vault(rest, environ)
     else:
         return reference
-    register_secret(found)
-    register_credentials(found)
-    return found
+    register_secret(secret)
+    register_credentials(secret)
+    return secret
 
 
 def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:

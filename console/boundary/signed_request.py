@@ -43,8 +43,10 @@ def _find_owner(connection: socket.socket) -> int | None:
     try:
         (theirs, their_port) = connection.getpeername()
         (ours, our_port) = connection.getsockname()
-        which = _SOCKET_ID.pack(their_port, our_port, socket.inet_aton(theirs), socket.inet_aton(ours)) + _ANY_SOCKET
-        question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, 0xFFFFFFFF) + which
+        socket_id = (
+            _SOCKET_ID.pack(their_port, our_port, socket.inet_aton(theirs), socket.inet_aton(ours)) + _ANY_SOCKET
+        )
+        question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, 0xFFFFFFFF) + socket_id
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:
             kernel.settimeout(ANSWER_TIMEOUT_S)
             kernel.send(
@@ -141,8 +143,8 @@ def check_time(stamp: str, now: float | None = None) -> None:
     Args:
         stamp: Unix seconds, as signed.
     """
-    sent = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
-    if abs((time.time() if now is None else now) - sent) > MAX_REQUEST_AGE_S:
+    sent_at = int(stamp) if stamp.isascii() and stamp.isdecimal() and len(stamp) < 12 else 0
+    if abs((time.time() if now is None else now) - sent_at) > MAX_REQUEST_AGE_S:
         raise ForbiddenError("an old request, or a clock that is wrong")
 
 

@@ -47,11 +47,11 @@ def call_api(
     import httpx
 
     end = time.monotonic() + deadline_s
-    given = {**PLAIN_ONLY, "User-Agent": "chaos-console", **(headers or {})}
+    request_headers = {**PLAIN_ONLY, "User-Agent": "chaos-console", **(headers or {})}
     try:
         with (
             httpx.Client(timeout=deadline_s, follow_redirects=False) as client,
-            client.stream(method, url, json=body, headers=given) as response,
+            client.stream(method, url, json=body, headers=request_headers) as response,
         ):
             refuse_compressed(response.headers)
             parts = []

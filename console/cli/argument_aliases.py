@@ -16,9 +16,9 @@ class RenamedOption(click.Option):
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         """Return the line of the help."""
-        shown = copy.copy(self)
-        shown.opts = self.opts[:1]
-        return click.Option.get_help_record(shown, ctx)
+        visible_argument = copy.copy(self)
+        visible_argument.opts = self.opts[:1]
+        return click.Option.get_help_record(visible_argument, ctx)
 
 
 def correct_order(

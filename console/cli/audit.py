@@ -85,8 +85,8 @@ def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
     """List the newest rows that contain all WORDS: a name, an id, a correlation id, an action."""
     lowercase_words = [w.lower() for w in words]
     rows = run_async(_read_rows())
-    found = [r for r in rows if all(w in f"{r.actor} {r.action} {r.data}".lower() for w in lowercase_words)]
-    return _print_rows(found[-last:], as_json)
+    matching_rows = [r for r in rows if all(w in f"{r.actor} {r.action} {r.data}".lower() for w in lowercase_words)]
+    return _print_rows(matching_rows[-last:], as_json)
 
 
 @audit.command("export")

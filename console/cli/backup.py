@@ -44,8 +44,8 @@ def backup(file: Path | None) -> int:
 
 def _choose_free_name(name: Path) -> Path:
     """Return this name, with a number added if another backup took it in the same second."""
-    others = (name.with_stem(f"{name.stem}-{n}") for n in count(2))
-    return name if not name.exists() else next(p for p in others if not p.exists())
+    alternative_names = (name.with_stem(f"{name.stem}-{n}") for n in count(2))
+    return name if not name.exists() else next(p for p in alternative_names if not p.exists())
 
 
 @click.command()

@@ -148,10 +148,10 @@ def campaign() -> None:
 
 def load_named_campaign(name: str) -> Campaign:
     """Load a campaign by its path or its name in the library. Raises CommandError with every problem of the file."""
-    planned = read_or_fail(
+    campaign_plan = read_or_fail(
         load_campaign, find_file(name, library.find_campaign, "campaign", "experiment campaign list")
     )
-    return planned if isinstance(planned, Campaign) else raise_problems(planned)
+    return campaign_plan if isinstance(campaign_plan, Campaign) else raise_problems(campaign_plan)
 
 
 @campaign.command("validate")
@@ -159,7 +159,7 @@ def load_named_campaign(name: str) -> Campaign:
 @click.option("--json", "as_json", is_flag=True, help="Print the plan as one JSON object.")
 def validate_campaign(file: str, as_json: bool) -> int:
     """Check FILE and print its runs in order: exit 0 it can be run, 2 a mistake, 3 refused by a safety rule."""
-    planned = load_named_campaign(file)
+    campaign_plan = load_named_campaign(file)
     rows = [
         (
             n,
@@ -169,11 +169,11 @@ def validate_campaign(file: str, as_json: bool) -> int:
             calculate_min_seconds(i.experiment),
             calculate_max_seconds(i.experiment),
         )
-        for n, i in enumerate(planned.items, 1)
+        for n, i in enumerate(campaign_plan.items, 1)
     ]
     if as_json:
         head = ("n", "name", "axes", "targets", "least_s", "most_s")
-        emit_json({"title": planned.title, "items": [dict(zip(head, r, strict=True)) for r in rows]})
+        emit_json({"title": campaign_plan.title, "items": [dict(zip(head, r, strict=True)) for r in rows]})
         return ExitCode.OK
     print_table(
         [
@@ -182,7 +182,7 @@ def validate_campaign(file: str, as_json: bool) -> int:
         ],
         ("n", "experiment", "axes", "targets", "at least", "at most"),
     )
-    _print_plan(planned)
+    _print_plan(campaign_plan)
     return ExitCode.OK
 
 
@@ -224,17 +224,17 @@ def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any)
 
 
 def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
-    planned = load_named_campaign(file)
+    campaign_plan = load_named_campaign(file)
     options = build_options(**given, own=True)
     if options.pd:
         raise CommandError("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
     if limit is not None:
         options.settings.safety.limit = limit
-    _check_blast_radius(planned, options.settings.safety.limit)
-    _confirm_run(planned, yes)
-    experiments = [i.experiment for i in planned.items]
+    _check_blast_radius(campaign_plan, options.settings.safety.limit)
+    _confirm_run(campaign_plan, yes)
+    experiments = [i.experiment for i in campaign_plan.items]
     approver = ask_for_approval(experiments, required=True) if options.settings.safety.ask_person else ""
-    return carry_out_campaign(options, planned, "", as_json, approver, results)
+    return carry_out_campaign(options, campaign_plan, "", as_json, approver, results)
 
 
 def _check_blast_radius(planned: Campaign, limit: int) -> None:
@@ -303,9 +303,9 @@ def _ask_about_remaining_runs(record: CampaignRecord) -> str:
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_campaigns(as_json: bool) -> int:
     """List the campaigns on this machine, newest first, and the files that come with the console."""
-    recorded = run_async(query_database(_read_campaigns))
+    recorded_campaigns = run_async(query_database(_read_campaigns))
     if as_json:
-        emit_json([to_data(record) for record in recorded])
+        emit_json([to_data(record) for record in recorded_campaigns])
         return ExitCode.OK
     print_table(
         [
@@ -316,7 +316,7 @@ def list_campaigns(as_json: bool) -> int:
                 t.campaign.mode,
                 clean_line(t.campaign.title, 60),
             )
-            for t in recorded
+            for t in recorded_campaigns
         ],
         ("campaign", "state", "runs", "mode", "title"),
     )

@@ -51,21 +51,21 @@ def show_progress(title: str, total: float) -> Iterator[Callable[[float], None]]
     """Yield a function that is told how much of `whole` is done. The share is shown only if stderr is a terminal."""
     on_terminal = sys.stderr.isatty()
     next_update = time.monotonic() + SILENT_PERIOD_S
-    shown = False
+    is_shown = False
 
     def update(done: float) -> None:
-        nonlocal next_update, shown
+        nonlocal next_update, is_shown
         if not on_terminal or time.monotonic() < next_update:
             return
         next_update = time.monotonic() + UPDATE_PERIOD_S
-        shown = True
+        is_shown = True
         share = int(100 * done / total) if total else 100
         print(f"\r{title}: {share:3}% (ctrl+c ends it)", end="", file=sys.stderr, flush=True)
 
     try:
         yield update
     finally:
-        if shown:
+        if is_shown:
             print(file=sys.stderr)
 
 
@@ -166,10 +166,10 @@ def build_platform_address(**values: object) -> str:
     Args:
         values: Of all options that name a cluster.
     """
-    given = {name: value for name, value in values.items() if value not in (None, (), False)}
+    given_options = {name: value for name, value in values.items() if value not in (None, (), False)}
     try:
         for name in reversed(list_platform_names()):  # the default platform is asked last
-            if address := load_traits(name).build_address(given):
+            if address := load_traits(name).build_address(given_options):
                 return address
     except OpenError as error:
         raise CommandError(str(error), error.code) from error
@@ -306,10 +306,10 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     # asyncio handles SIGINT itself: it cancels this coroutine, and main turns the KeyboardInterrupt into 130.
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()
-    received = list[int]()
+    received_signals = list[int]()
 
     def cancel_task(number: int) -> None:
-        received.append(number)
+        received_signals.append(number)
         task.cancel()
 
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -317,8 +317,8 @@ async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
     try:
         return await task
     except asyncio.CancelledError:
-        if received:
-            raise SystemExit(128 + received[0]) from None
+        if received_signals:
+            raise SystemExit(128 + received_signals[0]) from None
         raise
     finally:
         for number in (signal.SIGTERM, signal.SIGHUP):
@@ -408,8 +408,8 @@ async def wait_until_evaluated(session: Session, timeout_s: float = MAX_JUDGING_
 def check_answered(view: View) -> None:
     """Raise CommandError if nothing at all has answered."""
     cluster = view.cluster
-    answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
-    if not (cluster.stores or cluster.instances or answered):
+    has_answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
+    if not (cluster.stores or cluster.instances or has_answered):
         reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
         raise CommandError(
             clean_line(f"nothing answered: neither engine, nor PD, nor a store ({reason})", 600), ExitCode.UNREACHABLE

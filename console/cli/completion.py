@@ -37,8 +37,8 @@ def _complete_from(names: Callable[[], Iterable[str]], *, or_file: bool = False)
 
     def complete_value(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         del ctx, param
-        found = [CompletionItem(name) for name in names() if name.startswith(incomplete)]
-        return found or ([CompletionItem(incomplete, type="file")] if or_file else [])
+        items = [CompletionItem(name) for name in names() if name.startswith(incomplete)]
+        return items or ([CompletionItem(incomplete, type="file")] if or_file else [])
 
     return complete_value
 

@@ -30,19 +30,23 @@ def signatures(faults: tuple[str, ...], as_json: bool) -> int:
 
     A number in brackets counts if the clue is missing.
     """
-    inferred = {name: s for name, s in load_signatures().items() if s.weights}
-    if unknown := [name for name in faults if name not in inferred]:
-        raise CommandError(f"{unknown[0]!r} has no weights (these have: {', '.join(inferred)})", ExitCode.USAGE)
-    chosen = {name: inferred[name] for name in faults or inferred}
+    inferred_signatures = {name: s for name, s in load_signatures().items() if s.weights}
+    if unknown := [name for name in faults if name not in inferred_signatures]:
+        raise CommandError(
+            f"{unknown[0]!r} has no weights (these have: {', '.join(inferred_signatures)})", ExitCode.USAGE
+        )
+    chosen_signatures = {name: inferred_signatures[name] for name in faults or inferred_signatures}
     if as_json:
-        emit_json({n: {"prior": s.prior, "weights": s.weights, "missing": s.missing} for n, s in chosen.items()})
+        emit_json(
+            {n: {"prior": s.prior, "weights": s.weights, "missing": s.missing} for n, s in chosen_signatures.items()}
+        )
         return ExitCode.OK
-    rows = [("(prior)", *(f"{s.prior:g}" for s in chosen.values()))]
-    for clue in sorted({clue for s in chosen.values() for clue in (*s.weights, *s.missing)}):
-        present = (f"{s.weights[clue]:g}" if clue in s.weights else "." for s in chosen.values())
-        missing = (f" [{s.missing[clue][0]:g}]" if clue in s.missing else "" for s in chosen.values())
+    rows = [("(prior)", *(f"{s.prior:g}" for s in chosen_signatures.values()))]
+    for clue in sorted({clue for s in chosen_signatures.values() for clue in (*s.weights, *s.missing)}):
+        present = (f"{s.weights[clue]:g}" if clue in s.weights else "." for s in chosen_signatures.values())
+        missing = (f" [{s.missing[clue][0]:g}]" if clue in s.missing else "" for s in chosen_signatures.values())
         rows.append((clue, *map(str.__add__, present, missing)))
-    print_table(rows, ("clue", *chosen))
+    print_table(rows, ("clue", *chosen_signatures))
     return ExitCode.OK
 
 

@@ -55,14 +55,14 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, *
     if last_request:
         return _print_last_request()
     options = build_options(**given, read_only=True, brief=True)
-    found = run_async(_diagnose_incident(options, incident, seconds, as_json=as_json))
-    if found is None:
+    result = run_async(_diagnose_incident(options, incident, seconds, as_json=as_json))
+    if result is None:
         if as_json:
             emit_json({"incident": None})
         else:
             click.echo(f"no incident in {seconds:g} s")
         return ExitCode.OK
-    rules, run = found
+    rules, run = result
     failure = "" if run.diagnosis else f"{run.author} failed: {run.error or 'no answer'}; the rules' diagnosis stands"
     if failure:
         click.echo(failure, err=True)
@@ -103,8 +103,8 @@ async def _diagnose_incident(
         incidents = [j.incident for j in session.diagnosed]
         incident_id = next((i.id for i in reversed(incidents) if name in (i.id, i.component)), "")
         if name and not incident_id:
-            known = ", ".join(f"{i.id} ({i.component})" for i in incidents)
-            raise CommandError(f"no incident {name!r} (there are: {known})", ExitCode.USAGE)
+            known_incidents = ", ".join(f"{i.id} ({i.component})" for i in incidents)
+            raise CommandError(f"no incident {name!r} (there are: {known_incidents})", ExitCode.USAGE)
         session.diagnose(incident_id)
         if (run := session.diagnoser.run) is None:
             return None
@@ -234,8 +234,8 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
         await asyncio.sleep(seconds)
         if complete:
             await wait_until_evaluated(session)
-        listed = {i.id for i in list_open(session.view().incidents)}
-        found = [
+        listed_ids = {i.id for i in list_open(session.view().incidents)}
+        rows = [
             {
                 "fault": j.diagnosis.fault,
                 "component": j.diagnosis.component,
@@ -249,6 +249,6 @@ async def _list_incidents(options: Any, seconds: float) -> tuple[list[dict[str, 
                 "injected": await _is_injected(session, j),
             }
             for j in tuple(session.diagnosed)
-            if j.incident.id in listed
+            if j.incident.id in listed_ids
         ]
-        return found, session.view()
+        return rows, session.view()

@@ -66,10 +66,10 @@ def _check_machine() -> list[DoctorCheck]:
     size = shutil.get_terminal_size()
     python = f"the console runs on Python {sys.version.split()[0]}"
     lines = [DoctorCheck("python", sys.version_info >= (3, 11), python, "3.11 or newer is needed")]
-    forced = [v for v in ("COLUMNS", "LINES") if v in os.environ]
-    if forced:
-        message = f"the environment overrides the real size with {' and '.join(forced)}"
-        lines.append(DoctorCheck("terminal", None, message, f"run `unset {' '.join(forced)}`"))
+    forced_variables = [v for v in ("COLUMNS", "LINES") if v in os.environ]
+    if forced_variables:
+        message = f"the environment overrides the real size with {' and '.join(forced_variables)}"
+        lines.append(DoctorCheck("terminal", None, message, f"run `unset {' '.join(forced_variables)}`"))
     if sys.stdout.isatty():
         colours = os.environ.get("COLORTERM") or f"TERM={os.environ.get('TERM', 'unset')}"
         fits = size.columns >= 80 and size.lines >= 24
@@ -124,9 +124,11 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
         lines.append(
             DoctorCheck("damage", False, str(damage), "check the cluster, then run `chaos-console arm REASON`")
         )
-    unreverted = [lab.project for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)]
-    if unreverted:
-        names = ", ".join(unreverted)
+    unreverted_projects = [
+        lab.project for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)
+    ]
+    if unreverted_projects:
+        names = ", ".join(unreverted_projects)
         lines.append(
             DoctorCheck("injected", False, f"something may still be injected in {names}", "chaos-console revert")
         )

@@ -225,14 +225,14 @@ async def _execute_in_own_labs(
     request: ScratchRequest, options: Options, chosen_experiment: Experiment, repeat: int, quiet: bool, results: Results
 ) -> tuple[list[Run], str]:
     """Do the same as `_execute_runs`, each run in a scratch lab of its own."""
-    done: list[Run] = []
+    finished_runs: list[Run] = []
     for _ in range(repeat):
         async with open_own_lab(request, options) as on_lab:
-            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results, done)
-        done += ended
+            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results, finished_runs)
+        finished_runs += ended
         if refusal_message or ended[-1].exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
-            return done, refusal_message
-    return done, ""
+            return finished_runs, refusal_message
+    return finished_runs, ""
 
 
 async def _execute_runs(
@@ -251,7 +251,7 @@ async def _execute_runs(
     from console.experiments.runs.experiment import audit_refusal, find_disarmed_refusal, run_experiment
 
     session = await start_session(options)
-    done: list[Run] = []
+    finished_runs: list[Run] = []
 
     states: list[RunState] = []
 
@@ -272,24 +272,24 @@ async def _execute_runs(
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
                 await audit_refusal(session, chosen_experiment, refusal)
-                return done, f"{refusal.code}: {refusal.reason}"
-            first_id = next((run.id for run in (*earlier, *done)), "")
-            ended = await run_experiment(
+                return finished_runs, f"{refusal.code}: {refusal.reason}"
+            first_id = next((run.id for run in (*earlier, *finished_runs)), "")
+            ended_run = await run_experiment(
                 session, chosen_experiment, options.home, db, print_step, seen=note_state, repeats=first_id
             )
-            done.append(ended)
-            stored_run = await find_run(db, ended.id)
+            finished_runs.append(ended_run)
+            stored_run = await find_run(db, ended_run.id)
             assert stored_run is not None, "a run that has ended is stored"
             results.add_run(stored_run)
             if not quiet:
-                _print_result(ended, options.home)
-            if ended.exit_code in (3, 4):
+                _print_result(ended_run, options.home)
+            if ended_run.exit_code in (3, 4):
                 break
     except StorageError as error:
         raise CommandError(f"the run could not be stored: {error}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the experiment has ended")
-    return done, ""
+    return finished_runs, ""
 
 
 def _print_result(run: Run, home: Path) -> None:
@@ -367,18 +367,18 @@ def _build_no_report_failure(run_id: str) -> CommandError:
 def print_brief(name: str, previous: str | None) -> int:
     """Print an experiment as a brief for another engineer."""
     chosen_experiment = load_experiment(name, approved_by="nobody yet")  # an approver reads the brief first
-    known = KnownState()
+    known_state = KnownState()
     names_runs = previous or chosen_experiment.context.get("previous_runs")
     try:
         if names_runs or has_file(get_state_dir() / DATABASE_FILE):
-            known = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
+            known_state = run_async(query_database(lambda db: load_known_state(db, chosen_experiment, previous)))
     except UnknownRunError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except CommandError as failure:
         if previous:
             raise
         click.echo(f"note: the brief lacks baseline, tickets and earlier runs: {failure.message}", err=True)
-    click.echo(build_brief(chosen_experiment, known), nl=False)
+    click.echo(build_brief(chosen_experiment, known_state), nl=False)
     return ExitCode.OK
 
 

@@ -75,10 +75,10 @@ def load_experiment(
     """
     path = find_file(name, library.find_experiment, "experiment", "experiment list")
     document = add_approval(read_or_fail(read_document, path), clean_line(approved_by, 100))
-    checked = check_experiment(document, runtime_fields)
+    result = check_experiment(document, runtime_fields)
     if with_library_checks:
-        checked = add_complaints(document, checked, _list_complaints(document.data, runtime_fields or {}))
-    return checked if isinstance(checked, Experiment) else raise_problems(checked)
+        result = add_complaints(document, result, _list_complaints(document.data, runtime_fields or {}))
+    return result if isinstance(result, Experiment) else raise_problems(result)
 
 
 def _list_complaints(data: Mapping[str, Any], runtime_fields: Mapping[str, Any]) -> Sequence[tuple[str, str]]:

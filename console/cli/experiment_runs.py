@@ -52,9 +52,9 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def runs(as_json: bool) -> int:
     """List the runs on this machine, newest first. INTERRUPTED: its process ended before the run did."""
-    ended = run_async(list_stored_runs())
-    unfinished = run_async(query_database(started_runs.list_unfinished_runs))
-    rows: list[StoredRun | BegunRun] = sorted([*ended, *unfinished], key=lambda r: -r.began_wall)
+    ended_runs = run_async(list_stored_runs())
+    unfinished_runs = run_async(query_database(started_runs.list_unfinished_runs))
+    rows: list[StoredRun | BegunRun] = sorted([*ended_runs, *unfinished_runs], key=lambda r: -r.began_wall)
     if as_json:
         emit_json([_convert_begun_run(r) if isinstance(r, BegunRun) else _convert_stored_run(r) for r in rows])
         return ExitCode.OK

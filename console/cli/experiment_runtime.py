@@ -133,8 +133,8 @@ def _check_variable_file(file: Path) -> None:
     except (OSError, ValueError) as error:
         raise CommandError(f"{file}: cannot be read: {' '.join(str(error).split())}", ExitCode.USAGE) from error
     blocks = data if isinstance(data, Mapping) else {}
-    known = {k: v for k, v in blocks.items() if k in ("configuration", "secrets")}
-    if not known or not all(isinstance(v, Mapping) for v in known.values()):
+    known_blocks = {k: v for k, v in blocks.items() if k in ("configuration", "secrets")}
+    if not known_blocks or not all(isinstance(v, Mapping) for v in known_blocks.values()):
         raise CommandError(f"{file}: expected mappings named configuration and secrets", ExitCode.USAGE)
 
 

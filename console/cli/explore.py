@@ -115,17 +115,17 @@ def explore(
         raise CommandError("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
     options.settings.safety.raw |= is_raw
     result = run_async(_play_rounds(options, plan, as_json))
-    saved = result.finding.experiment.source if result.finding else None
-    if saved and out:
-        saved = str(shutil.copyfile(saved, out))
+    saved_file = result.finding.experiment.source if result.finding else None
+    if saved_file and out:
+        saved_file = str(shutil.copyfile(saved_file, out))
     archive = _find_archive(result, options.home)
     if as_json:
-        facts = {"seed": plan.seed, "ended": result.ended, "saved": saved, "archive": archive}
+        facts = {"seed": plan.seed, "ended": result.ended, "saved": saved_file, "archive": archive}
         facts |= {"exit_code": result.exit_code, "spent": asdict(result.spent)}
         runs = {"rounds": list(map(build_journal, result.rounds)), "tries": list(map(build_journal, result.tries))}
         emit_json(facts | runs | {"shrinking_ended": result.shrinking_ended})
     else:
-        _print_result(plan.seed, result, saved, archive)
+        _print_result(plan.seed, result, saved_file, archive)
     return result.exit_code
 
 
@@ -136,8 +136,8 @@ def _find_archive(result: ExplorationResult, home: Path) -> str | None:
 
 
 def _print_result(seed: int, result: ExplorationResult, saved: str | None, archive: str | None) -> None:
-    confirmed = sum(run.exit_code == ExitCode.OK for run in result.rounds)
-    rounds = f"{pluralize(len(result.rounds), 'round')}, {confirmed} confirmed"
+    confirmed_count = sum(run.exit_code == ExitCode.OK for run in result.rounds)
+    rounds = f"{pluralize(len(result.rounds), 'round')}, {confirmed_count} confirmed"
     click.echo(f"seed {seed}: {rounds}; {clean_line(result.ended, 500)}")
     if result.tries:
         click.echo(f"the fewest faults that failed: {clean_line(describe_schedule(result.finding_schedule), 500)}")

@@ -65,16 +65,20 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
         raise CommandError("--negative-balances needs --model bank", ExitCode.USAGE)
     with pause_garbage_collection():  # it would walk through millions of operations again and again
         try:
-            if (found := find_history_file(file)) != file:
-                click.echo(f"checking {clean_line(found, 600)}", err=True)
-                file = found
-            recorded = History(file, Model(model))
-            analysis = recorded.evaluate(initial, may_overdraw=may_overdraw)
+            if (history_file := find_history_file(file)) != file:
+                click.echo(f"checking {clean_line(history_file, 600)}", err=True)
+                file = history_file
+            history_source = History(file, Model(model))
+            analysis = history_source.evaluate(initial, may_overdraw=may_overdraw)
         except (OSError, HistoryError) as error:
             raise CommandError(f"{file}: {getattr(error, 'strerror', None) or error}", ExitCode.USAGE) from error
     if as_json:
-        counts = {"operations": len(recorded.operations), "checked": analysis.checked, "unknown": analysis.unknown}
-        evidence = [_to_data(each, recorded) for each in analysis.evidence]
+        counts = {
+            "operations": len(history_source.operations),
+            "checked": analysis.checked,
+            "unknown": analysis.unknown,
+        }
+        evidence = [_to_data(each, history_source) for each in analysis.evidence]
         emit_json({"verdict": analysis.verdict.value, "reason": analysis.reason, **counts, "evidence": evidence})
     else:
         click.echo(f"{analysis.verdict}: {format_counts(analysis).rpartition(', ')[0]}")
@@ -82,7 +86,7 @@ def check_file(file: Path, model: str, initial: Any, may_overdraw: bool, as_json
             click.echo(analysis.reason)
         if analysis.evidence:
             click.echo()
-            rows = [_to_row(each, recorded) for each in analysis.evidence]
+            rows = [_to_row(each, history_source) for each in analysis.evidence]
             print_table(rows, ("client", "key", "operation", "outcome", "began", "ended"))
     return EXIT_CODE_BY_VERDICT.get(analysis.verdict, ExitCode.NOT_RUN)
 

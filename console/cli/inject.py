@@ -116,8 +116,8 @@ def parse_params(pairs: tuple[str, ...], fault: Fault) -> dict[str, float]:
         try:
             params[name.strip()] = parse_quantity(value, units.get(name.strip(), ""))
         except ValueError as error:
-            known = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
-            reason = error if name.strip() in units else known
+            usage = f"{fault.kind} takes {', '.join(units) or 'no parameter'}"
+            reason = error if name.strip() in units else usage
             raise CommandError(f"--param {pair!r}: expected name=number; {reason}", ExitCode.USAGE) from error
         if not name.strip():
             raise CommandError(f"--param {pair!r}: expected name=number", ExitCode.USAGE)
@@ -183,10 +183,10 @@ def inject(
       chaos-console inject kill tikv1
       chaos-console inject latency pd-leader 30s delay=200
     """
-    if kind not in FAULTS and words and (taken := _take_back_kind(given)):
+    if kind not in FAULTS and words and (positional_kind := _take_back_kind(given)):
         words = (target, *words)
         target = kind
-        kind = taken
+        kind = positional_kind
     fault = _find_fault(kind, target)
     duration = _read_duration(words, duration)
     params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
@@ -213,11 +213,11 @@ def inject(
             answer = run_async(_inject_without_session(options, request, dry_run))
     if isinstance(answer, Preview):
         return _print_preview(answer, as_json)
-    injected = _require_injected(answer)
+    injections = _require_injected(answer)
     if as_json:
-        emit_json([to_data(i) for i in injected] if len(injected) > 1 else to_data(injected[0]))
+        emit_json([to_data(i) for i in injections] if len(injections) > 1 else to_data(injections[0]))
     else:
-        for i in injected:
+        for i in injections:
             click.echo(f"{i.id}: {i.kind} on {i.component}, {_describe_end(i)}")
     return ExitCode.OK
 
@@ -258,13 +258,15 @@ def _find_fault(kind: str, target: str) -> Fault:
         return FAULTS[kind]
     from console.session.game_master import GAME_MASTER, GAME_MASTER_SPEC
 
-    known = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
-    if kind not in known and target in known:
+    known_kinds = {**FAULTS, GAME_MASTER: GAME_MASTER_SPEC}
+    if kind not in known_kinds and target in known_kinds:
         remedy = f"write `chaos-console inject {target} {kind}`"
         raise CommandError(f"UNKNOWN_KIND: the kind comes before the target; {remedy}", ExitCode.USAGE)
-    if kind not in known:
-        raise CommandError(f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known))}", ExitCode.USAGE)
-    return known[kind]
+    if kind not in known_kinds:
+        raise CommandError(
+            f"UNKNOWN_KIND: {describe_not_found('fault kind', kind, sorted(known_kinds))}", ExitCode.USAGE
+        )
+    return known_kinds[kind]
 
 
 def _find_mistake(fault: Fault, request: InjectionRequest) -> Refusal | None:
@@ -349,12 +351,12 @@ async def _wait_for_rates(session: Observer, kind: str) -> None:
 async def _inject_and_stay(options: Options, request: InjectionRequest, as_json: bool) -> int:
     """Inject, and wait until the injection has ended: it expired, an abort condition tripped, or it was reverted."""
     session = await start_session(options)
-    printed = set(session.timeline.events)  # a later line may be inserted before one of these
+    printed_events = set(session.timeline.events)  # a later line may be inserted before one of these
 
     def is_over() -> bool:
         for event in session.timeline.events:
-            if not as_json and event not in printed:
-                printed.add(event)
+            if not as_json and event not in printed_events:
+                printed_events.add(event)
                 click.echo(f"{event.t:8.1f}  {event.source:<10} {event.text}")
         return not session.resources.actor or not {i.id for i in session.resources.actor.live} & set(ids)
 
@@ -386,9 +388,9 @@ async def _inject_and_stay(options: Options, request: InjectionRequest, as_json:
 async def _end_watch(session: Session, reason: str) -> tuple[Revert, ...]:
     """Revert the watched injections and close the session. Beside an open console the session does not own them."""
     called_here = [i.id for i in session.view().active if i.called is not None]
-    left = [] if session.resources.owns_injections else called_here
+    leftover_injections = [] if session.resources.owns_injections else called_here
     try:
-        reverts = await session.operations.revert_injections(left, reason) if left else ()
+        reverts = await session.operations.revert_injections(leftover_injections, reason) if leftover_injections else ()
     finally:
         own_reverts = await session.close(reason)
     return (*reverts, *own_reverts)
@@ -403,23 +405,23 @@ def _print_reverts(reverts: Sequence[Revert]) -> None:
 
 
 def _print_outcome(session: Session, ids: Sequence[str], as_json: bool) -> int:
-    ours = [i for i in session.view().injections if i.id in ids]
-    tripped = {k: str(t) for k, t in session.operations.tripped.items() if k in ids}
-    if any(i.state.live for i in ours):
+    own_injections = [i for i in session.view().injections if i.id in ids]
+    tripped_conditions = {k: str(t) for k, t in session.operations.tripped.items() if k in ids}
+    if any(i.state.live for i in own_injections):
         code = ExitCode.ROLLBACK
-    elif tripped:
+    elif tripped_conditions:
         code = ExitCode.CHECK_FAILED
     else:
         code = ExitCode.OK
     set_exit_code(code)
     if as_json:
-        emit_json([{**to_data(i), "aborted": tripped.get(i.id)} for i in ours])
+        emit_json([{**to_data(i), "aborted": tripped_conditions.get(i.id)} for i in own_injections])
     else:
-        for i in ours:
+        for i in own_injections:
             note = clean_line(i.note)
             state = i.state.value
             click.echo(f"{i.id}: {i.kind} on {i.component}: {note if note.startswith(state) else f'{state}, {note}'}")
-        for reason in tripped.values():
+        for reason in tripped_conditions.values():
             click.echo(f"aborted: {reason}", err=True)
     return code
 
@@ -453,8 +455,8 @@ def _print_preview(preview: Preview, as_json: bool) -> int:
         offer = preview.effect.offer_text and f"--param {preview.effect.offer_text} would have one"
         for key, value in {**data, "felt": None, "offer": offer}.items():
             if value not in (None, [], "", 0.0):
-                shown = ", ".join(value) if isinstance(value, list) else value
-                text = shown["sentence"] if isinstance(shown, dict) else shown
+                value_text = ", ".join(value) if isinstance(value, list) else value
+                text = value_text["sentence"] if isinstance(value_text, dict) else value_text
                 if key == "expires_s":
                     key = "expires"
                     text = f"by itself after {text:g} s"

@@ -54,26 +54,28 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
         from console.tikv.http_connections import load_http_client
 
         load_http_client()
-    done = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
-    code = set_exit_code(_choose_exit_code(done))
+    result = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
+    code = set_exit_code(_choose_exit_code(result))
     if as_json:
-        emit_json([_revert_to_data(r) for r in done.results])
+        emit_json([_revert_to_data(r) for r in result.results])
     else:
-        for r in done.results:
+        for r in result.results:
             click.echo(format_outcome(r))
             for sentence in r.verified:
                 click.echo(f"    {sentence}")
-        for line in done.swept:
+        for line in result.swept:
             click.echo(clean_line(line, 600))
-        if injection is None and not (done.results or done.failed or done.unreachable or done.swept or done.damages):
+        if injection is None and not (
+            result.results or result.failed or result.unreachable or result.swept or result.damages
+        ):
             click.echo("nothing is injected")
-    for project in done.disarmed:
+    for project in result.disarmed:
         remedy = "`chaos-console arm REASON` allows faults again, and `revert --keep-armed` does not disarm"
         click.echo(f"{clean_line(project)} is disarmed now: {remedy}", err=True)
-    unchecked = [f"leftovers could not be searched for in {lab}" for lab in done.unchecked]
-    for why in (*done.failed, *done.unreachable, *done.write_errors, *done.damages, *unchecked):
+    unchecked_lines = [f"leftovers could not be searched for in {lab}" for lab in result.unchecked]
+    for why in (*result.failed, *result.unreachable, *result.write_errors, *result.damages, *unchecked_lines):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
-    if injection is not None and not (done.results or done.failed or done.unreachable):
+    if injection is not None and not (result.results or result.failed or result.unreachable):
         _report_ended(injection, as_json)
     return code
 
@@ -82,11 +84,14 @@ def _report_ended(injection: str, as_json: bool) -> None:
     """Say that a fault had ended before. Raises CommandError if the journal does not know it."""
     from console.session.offline_revert import find_injection
 
-    if (ended := _run_with_journal(find_injection(injection))) is None:
+    if (ended_injection := _run_with_journal(find_injection(injection))) is None:
         raise CommandError(
             f"no live injection {injection!r}; `chaos-console injections --all` lists all", ExitCode.USAGE
         )
-    message = f"{ended.id}: {ended.kind} on {ended.component} has already ended: {ended.note}"
+    message = (
+        f"{ended_injection.id}: {ended_injection.kind} on {ended_injection.component} has already ended: "
+        f"{ended_injection.note}"
+    )
     click.echo(clean_line(message, 600), err=as_json)
 
 
@@ -149,8 +154,8 @@ def arm(reason: str, project: str | None) -> int:
     """Allow injections again after the kill switch. The REASON is written to the audit log."""
     from console.session.offline_revert import arm_labs
 
-    armed = _run_with_journal(arm_labs(reason, project))
-    if isinstance(armed, Refusal):
-        raise CommandError(armed.reason, ExitCode.USAGE)
-    click.echo("\n".join(armed) if armed else "nothing was disarmed")
+    messages = _run_with_journal(arm_labs(reason, project))
+    if isinstance(messages, Refusal):
+        raise CommandError(messages.reason, ExitCode.USAGE)
+    click.echo("\n".join(messages) if messages else "nothing was disarmed")
     return ExitCode.OK

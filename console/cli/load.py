@@ -62,9 +62,9 @@ def load(
     state, ticks = run_async(_run_load(options, request, seconds, as_json=as_json))
     total = _sum_ticks(ticks)
     if as_json:
-        chosen = {name: getattr(state, name) for name in ("run", "workload", "rate", "through_sql")}
+        load_fields = {name: getattr(state, name) for name in ("run", "workload", "rate", "through_sql")}
         intervals = [_to_data(tick) for tick in ticks]
-        emit_json({**chosen, **_to_data(total), "trouble": state.error or None, "intervals": intervals})
+        emit_json({**load_fields, **_to_data(total), "trouble": state.error or None, "intervals": intervals})
     else:
         click.echo(_format_row("all", total))
     if state.error:

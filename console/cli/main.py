@@ -123,8 +123,8 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a command; the error for an unknown one suggests the nearest name."""
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            near = find_nearest(args[0], COMMANDS)
-            hint = f"; did you mean {near!r}?" if near else ""
+            nearest_name = find_nearest(args[0], COMMANDS)
+            hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
             raise click.UsageError(f"no such command {args[0]!r}{hint}")
         return super().resolve_command(ctx, args)
 
@@ -199,11 +199,11 @@ def _run_click(arguments: list[str], decision: ExitDecision) -> int:
     except OutputLostError:
         raise
     except Exception as error:
-        refused = _describe_system_error(error)
-        if refused is None:
+        message = _describe_system_error(error)
+        if message is None:
             raise
         logging.getLogger(__name__).error("ended by the system", exc_info=error)
-        _print_error(refused)
+        _print_error(message)
         return ExitCode.NOT_RUN
 
 
@@ -213,10 +213,10 @@ def _describe_system_error(error: BaseException | None) -> str | None:
         if isinstance(error, BaseExceptionGroup):
             error = error.exceptions[0]
         elif isinstance(error, OSError):
-            where = f": {error.filename}" if error.filename else ""
+            file_suffix = f": {error.filename}" if error.filename else ""
             limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
             remedy = f"; this shell allows {limit} open files (`ulimit -n`)" if error.errno == errno.EMFILE else ""
-            return f"{error.strerror or error}{where}{remedy}"
+            return f"{error.strerror or error}{file_suffix}{remedy}"
         else:
             error = error.__cause__ or error.__context__
     return None

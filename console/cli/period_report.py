@@ -38,8 +38,8 @@ class Window(click.ParamType[float]):
         """Return the seconds; anything else is a usage error."""
         if isinstance(value, float):
             return value
-        found = re.fullmatch(r"([0-9]{1,5})([hdw])", str(value).strip())
-        seconds = int(found[1]) * _SECONDS_BY_UNIT[found[2]] if found else 0.0
+        match = re.fullmatch(r"([0-9]{1,5})([hdw])", str(value).strip())
+        seconds = int(match[1]) * _SECONDS_BY_UNIT[match[2]] if match else 0.0
         if not 0 < seconds <= MAX_WINDOW_S:
             self.fail(f"{value!r} is not a window: use a number and h, d or w, as in 7d, up to ten years.", param, ctx)
         return seconds
@@ -110,10 +110,12 @@ def report(ctx: click.Context, since: str | None, until: str | None) -> int:
     runs = run_async(list_stored_runs(first, last + DAY_S))
     end = min(time.time(), last + DAY_S)
     live = run_async(query_database(lambda db: load_period_figures(db, first, end, "LIVE")))
-    counted = [r for r in runs if r.type != DEMO_TYPE]
-    demos = len(runs) - len(counted)
+    counted_runs = [r for r in runs if r.type != DEMO_TYPE]
+    demos = len(runs) - len(counted_runs)
     click.echo(
-        build_period_report(counted, first, last, live.outages, demos=demos, known_until=end, watched_s=live.watched_s),
+        build_period_report(
+            counted_runs, first, last, live.outages, demos=demos, known_until=end, watched_s=live.watched_s
+        ),
         nl=False,
     )
     return ExitCode.OK

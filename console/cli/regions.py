@@ -40,18 +40,24 @@ def regions(as_json: bool, **given: Any) -> int:
       chaos-console regions --pd 127.0.0.1:2379 --json
     """
     cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
-    listed = cluster.region_list
-    evaluated = evaluate_regions(cluster)
+    region_list = cluster.region_list
+    region_healths = evaluate_regions(cluster)
     failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}
     if as_json:
-        rows = [_to_data(health) for health in evaluated]
-        emit_json({"count": listed.total, "complete": listed.is_whole, "checks": failed_checks, "regions": rows})
+        rows = [_to_data(health) for health in region_healths]
+        emit_json(
+            {"count": region_list.total, "complete": region_list.is_whole, "checks": failed_checks, "regions": rows}
+        )
     else:
-        print_table(map(_build_row, evaluated), ("region", "state", "leader", "other peers", "start key", "operator"))
-        if not listed.is_whole:
+        print_table(
+            map(_build_row, region_healths), ("region", "state", "leader", "other peers", "start key", "operator")
+        )
+        if not region_list.is_whole:
             checks = "".join(f"; {count:,} {check}" for check, count in failed_checks.items())
-            click.echo(f"{len(evaluated)} of {listed.total:,} regions are listed{checks}")
-    has_problem = any(h.state is not RegionState.OK for h in evaluated) or (failed_checks and not listed.is_whole)
+            click.echo(f"{len(region_healths)} of {region_list.total:,} regions are listed{checks}")
+    has_problem = any(h.state is not RegionState.OK for h in region_healths) or (
+        failed_checks and not region_list.is_whole
+    )
     return ExitCode.CHECK_FAILED if has_problem else ExitCode.OK
 
 

@@ -91,8 +91,8 @@ def replay(
     record = _read_record(file)
     if as_json:
         with show_progress("judging the record", record.duration) as passed:
-            evaluated = build_report(record, blind=blind, without=hidden, reveal=reveal, passed=passed)
-        emit_json(evaluated)
+            report = build_report(record, blind=blind, without=hidden, reveal=reveal, passed=passed)
+        emit_json(report)
         return ExitCode.OK
     if hidden:
         record.observations = [o for o in record.observations if find_vantage(o) not in hidden]

@@ -115,10 +115,10 @@ def remove_web_options(words: list[str]) -> list[str]:
     """Return the arguments of `run` for the console in the page: all but those for the web server."""
     remaining = []
     words = words[1:] if words[:1] == ["run"] else words
-    rest = iter(words)
-    for word in rest:
+    remaining_words = iter(words)
+    for word in remaining_words:
         if word == "--port":
-            next(rest, None)
+            next(remaining_words, None)
         elif word != "--web" and not word.startswith("--port="):
             remaining.append(word)
     return remaining

@@ -48,17 +48,17 @@ def read_config_file(path: Path, kind: str) -> list[str]:
     """Return the settings in a file of `tikv` or `pd`, and print the keys that are left out. Raises CommandError."""
     name = clean_line(path, 300)
     try:
-        converted = convert_config(decode_toml(read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE), kind)
+        converted_config = convert_config(decode_toml(read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE), kind)
     except ScratchSpecError as error:
         raise CommandError(f"{name}: {error}", ExitCode.USAGE) from error
     except (OSError, ValueError) as error:
         cause = clean_line(getattr(error, "strerror", None) or error, 300)
         remedy = f"{CONFIG_OPTIONS[kind]} takes the {kind}.toml of a server, and --set a single key"
         raise CommandError(f"{name}: {cause} ({remedy})", ExitCode.USAGE) from error
-    click.echo(f"{name}: took {pluralize(len(converted.settings), 'setting')}", err=True)
-    _print_left_out(name, converted.outward_keys, "a scratch lab chooses its own files, addresses and security")
-    _print_left_out(name, converted.unsupported_keys, "--set could not express them")
-    return converted.settings
+    click.echo(f"{name}: took {pluralize(len(converted_config.settings), 'setting')}", err=True)
+    _print_left_out(name, converted_config.outward_keys, "a scratch lab chooses its own files, addresses and security")
+    _print_left_out(name, converted_config.unsupported_keys, "--set could not express them")
+    return converted_config.settings
 
 
 def _print_left_out(file: str, keys: Sequence[str], reason: str) -> None:

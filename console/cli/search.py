@@ -59,18 +59,20 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
 
     question = " ".join(words)
     try:
-        found = run_async(query_database(lambda db: TextSearch(db, read_logs=get_lines).find(question, logs=True)))
+        results = run_async(query_database(lambda db: TextSearch(db, read_logs=get_lines).find(question, logs=True)))
     except UnavailableError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
     if as_json:
-        emit_json([asdict(f) for f in found])
-    elif found:
-        rows = [(f.where, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet) for f in found]
+        emit_json([asdict(f) for f in results])
+    elif results:
+        rows = [
+            (f.where, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet) for f in results
+        ]
         print_table(rows, ("in", "name", "at (utc)", "title", "text"))
     else:
         click.echo("nothing found")
     click.echo(clean_line(note, 1000), err=True)
-    return ExitCode.OK if found else ExitCode.CHECK_FAILED
+    return ExitCode.OK if results else ExitCode.CHECK_FAILED
 
 
 async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str]:
@@ -87,5 +89,5 @@ async def _read_logs(options: Options) -> tuple[Mapping[str, Sequence[str]], str
     if not lines:
         return {}, "the components' logs were not searched: none could be read"
     unread = ", ".join(sorted(view.cluster.instances.keys() - lines.keys()))
-    searched = f"searched the last {LOG_LINES} lines of the logs of {', '.join(sorted(lines))}"
-    return lines, f"{searched}; not searched: {unread}" if unread else searched
+    search_note = f"searched the last {LOG_LINES} lines of the logs of {', '.join(sorted(lines))}"
+    return lines, f"{search_note}; not searched: {unread}" if unread else search_note

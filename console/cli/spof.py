@@ -39,25 +39,25 @@ def spof(as_json: bool, **given: Any) -> int:
       chaos-console spof --project mylab --json
     """
     redundancy, machines = run_async(_read_redundancy(build_options(**given, read_only=True, record=False)))
-    found = find_single_points(redundancy)
+    single_points = find_single_points(redundancy)
     if as_json:
         emit_json(
             {
-                "single_points": [asdict(p) for p in found],
+                "single_points": [asdict(p) for p in single_points],
                 "one_host": machines[0] if len(machines) == 1 else None,
                 "unread": redundancy.unread,
             }
         )
     else:
-        if found:
-            print_table([(p.what, p.takes, p.remedy) for p in found], ("component", "loss", "remedy"))
+        if single_points:
+            print_table([(p.what, p.takes, p.remedy) for p in single_points], ("component", "loss", "remedy"))
         else:
             click.echo("no component is a single point of failure")
         if len(machines) == 1:
             click.echo(f"everything runs on one machine ({machines[0]}), which is a single point of failure, too")
         if redundancy.unread:
             click.echo(f"there may be more: {redundancy.unread}")
-    return ExitCode.CHECK_FAILED if found else ExitCode.OK
+    return ExitCode.CHECK_FAILED if single_points else ExitCode.OK
 
 
 async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
@@ -73,14 +73,14 @@ async def _read_redundancy(options: Any) -> tuple[ClusterRedundancy, list[str]]:
         if not complete and not stores:
             raise build_unobserved_failure(session)
         members = evaluate_components(cluster, Role.PD)
-        lost = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
+        lost_stores = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
         shortage = await lab.pd_queries.find_replica_shortage()
         placement = await lab.pd_queries.read_placement()
         return ClusterRedundancy(
             members=len(members),
             answering_members=tuple(h.name for h in members if h.condition is not Condition.LOST),
-            stores={n: labels for n, labels in stores.items() if n not in lost and placement.can_vote(n)},
-            lost=tuple(filter(placement.can_vote, lost)),
+            stores={n: labels for n, labels in stores.items() if n not in lost_stores and placement.can_vote(n)},
+            lost=tuple(filter(placement.can_vote, lost_stores)),
             replicas=placement.fewest_voters,
             holders_by_region=shortage.holders_by_region,
             location_labels=await lab.pd_queries.read_location_labels(),

@@ -151,9 +151,9 @@ def to_data(view: View) -> dict[str, Any]:
 
 
 def _measure_cluster(view: View) -> dict[str, Any]:
-    measured = take_sample(view.cluster, view.now, "", (), view.level.value)
+    sample = take_sample(view.cluster, view.now, "", (), view.level.value)
     names = ("ops", "latency_ms", "errors_percent", "coverage_percent", "stores", "members")
-    return {name: getattr(measured, name) for name in names}
+    return {name: getattr(sample, name) for name in names}
 
 
 def _list_stores(view: View) -> set[str]:
@@ -293,8 +293,8 @@ def _print_status(view: View) -> None:
 
 def _print_components(rows: list[tuple[object, ...]], titles: tuple[str, ...], several: bool) -> None:
     """Print a table whose second column, the host, is shown only if there are several."""
-    shown = rows if several else [(r[0], *r[2:]) for r in rows]
-    print_table(shown, titles if several else (titles[0], *titles[2:]))
+    shown_rows = rows if several else [(r[0], *r[2:]) for r in rows]
+    print_table(shown_rows, titles if several else (titles[0], *titles[2:]))
 
 
 def _format_health(row: dict[str, Any]) -> str:

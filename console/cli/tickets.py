@@ -51,12 +51,12 @@ def _list_injected_ids(found: list[Ticket]) -> set[str]:
 @_json
 def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
     """List the unresolved tickets, newest first."""
-    found = run_async(query_database(lambda db: _list_current_tickets(db, everything)))
-    found = [t for t in found if project in (None, t.project)]
+    ticket_list = run_async(query_database(lambda db: _list_current_tickets(db, everything)))
+    ticket_list = [t for t in ticket_list if project in (None, t.project)]
     if as_json:
-        emit_json(_to_data(found))
-    elif found:
-        injected_ids = _list_injected_ids(found)
+        emit_json(_to_data(ticket_list))
+    elif ticket_list:
+        injected_ids = _list_injected_ids(ticket_list)
         print_table(
             [
                 (
@@ -71,7 +71,7 @@ def print_tickets(everything: bool, project: str | None, as_json: bool) -> int:
                     f"{t.project} ({t.mode})",
                     "yes" if t.id in injected_ids else "-",
                 )
-                for t in found
+                for t in ticket_list
             ],
             (
                 "id",
@@ -230,28 +230,32 @@ def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bo
     text = " ".join(words)
 
     async def act_and_audit(db: Database) -> Ticket:
-        done = await apply_act(db, describe_operator(), ticket, what, text)
-        await append(db, describe_operator(), "ticket", {"ticket": done.id, "act": what.value, "text": text})
-        return done
+        updated_ticket = await apply_act(db, describe_operator(), ticket, what, text)
+        await append(db, describe_operator(), "ticket", {"ticket": updated_ticket.id, "act": what.value, "text": text})
+        return updated_ticket
 
     try:
-        done = run_async(query_database(act_and_audit))
+        updated_ticket = run_async(query_database(act_and_audit))
     except TicketError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     if as_json:
-        emit_json(_to_data([done])[0])
+        emit_json(_to_data([updated_ticket])[0])
     else:
-        click.echo(f"note added to {done.id}" if what is TicketAct.NOTE else f"{done.id} is {done.state}")
+        click.echo(
+            f"note added to {updated_ticket.id}"
+            if what is TicketAct.NOTE
+            else f"{updated_ticket.id} is {updated_ticket.state}"
+        )
     return ExitCode.OK
 
 
 async def _read_ticket(db: Database, ticket: str) -> tuple[Ticket, list[TicketEntry]]:
-    found = await find_ticket(db, ticket)
-    if found is None:
+    stored_ticket = await find_ticket(db, ticket)
+    if stored_ticket is None:
         raise CommandError(
             f"there is no ticket {ticket!r}; `chaos-console tickets list --all` shows them", ExitCode.USAGE
         )
-    return found, await list_entries(db, found.id)
+    return stored_ticket, await list_entries(db, stored_ticket.id)
 
 
 def _to_data(found: list[Ticket]) -> list[dict[str, Any]]:

@@ -56,17 +56,17 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
     lines = run_async(query_database(lambda db: _check_run(db, run_id, docker_host)))
     failed = sum(x.passed is False for x in lines)
     unknown = sum(x.passed is None for x in lines)
-    confirmed = confirm and not failed
-    if confirmed:
+    is_confirmed = confirm and not failed
+    if is_confirmed:
         run_async(query_database(lambda db: _confirm_rollback(db, run_id, unknown)))
     if as_json:
-        emit_json({"run": run_id, "healthy": not failed, "confirmed": confirmed, "checks": to_data(lines)})
+        emit_json({"run": run_id, "healthy": not failed, "confirmed": is_confirmed, "checks": to_data(lines)})
     else:
         for x in lines:
             click.echo(f"{_RESULT_WORDS[x.passed]:<11}  {x.name:<14} {clean_line(x.message, 400)}")
         click.echo(f"{len(lines)} checks: {failed} failed, {unknown} not checked")
         if confirm:
-            click.echo("confirmed in the audit log" if confirmed else "not confirmed, as a check has failed")
+            click.echo("confirmed in the audit log" if is_confirmed else "not confirmed, as a check has failed")
     return ExitCode.CHECK_FAILED if failed else ExitCode.OK
 
 
@@ -85,8 +85,10 @@ async def _check_run(db: Database, run_id: str, docker_host: str | None) -> list
     lines = await check_evidence(db, run, begun)
 
     # A simulated cluster that a separate process serves can still be asked; an embedded one ended with its console.
-    ended = begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
-    if ended:
+    has_lab_ended = (
+        begun.place.lab.startswith(EMBEDDED_PREFIX) if begun is not None else run is None or run.mode != "LIVE"
+    )
+    if has_lab_ended:
         return [*lines, CheckResult("cluster", None, "it was simulated, and ended with its console")]
     return [*lines, *await _check_cluster(db, run, begun, docker_host)]
 

@@ -60,15 +60,15 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     if not isinstance(obs.data, list):
         return cluster
     instances = dict(cluster.instances)
-    listed = set()
+    listed_names = set()
     for row in obs.data:
         if not isinstance(row, Mapping) or not row.get("name"):
             continue
         service = read_service_name(row)
-        listed.add(service)
+        listed_names.add(service)
         instances[service] = _update_instance(instances.get(service), row, service, obs.t)
     for service, instance in instances.items():
-        if service not in listed and instance.state != "removed" and not is_load_run(instance.id):
+        if service not in listed_names and instance.state != "removed" and not is_load_run(instance.id):
             instances[service] = replace(instance, state="removed", since=obs.t)
     return replace(cluster, instances=instances)
 

@@ -25,17 +25,23 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         state = msgspec.convert(obs.data, OwnLoadState)
     except msgspec.ValidationError:
         return cluster
-    others = {name: each for name, each in cluster.instances.items() if not is_load_run(each.id)}
-    has_generator = any(each.role is Role.LOAD for each in others.values())
-    if has_generator or LOAD_COMPONENT in others or not is_load_run(state.run):
-        return cluster if len(others) == len(cluster.instances) else replace(cluster, instances=others)
-    known = cluster.instances.get(LOAD_COMPONENT)
+    other_instances = {name: each for name, each in cluster.instances.items() if not is_load_run(each.id)}
+    has_generator = any(each.role is Role.LOAD for each in other_instances.values())
+    if has_generator or LOAD_COMPONENT in other_instances or not is_load_run(state.run):
+        return (
+            cluster if len(other_instances) == len(cluster.instances) else replace(cluster, instances=other_instances)
+        )
+    load_instance = cluster.instances.get(LOAD_COMPONENT)
     load = cluster.workload
     if state.phase is LoadPhase.ENDED:
-        return cluster if known is None else replace(cluster, instances=others, workload=_end_load(load))
-    if known is None or known.id != state.run:
-        known = Instance(LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t)
-        cluster = replace(cluster, instances={**others, LOAD_COMPONENT: known})
+        return (
+            cluster if load_instance is None else replace(cluster, instances=other_instances, workload=_end_load(load))
+        )
+    if load_instance is None or load_instance.id != state.run:
+        load_instance = Instance(
+            LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t
+        )
+        cluster = replace(cluster, instances={**other_instances, LOAD_COMPONENT: load_instance})
         load = _end_load(load)
     if state.phase is LoadPhase.FINISHING:
         load = replace(load, finished=load.finished or load.counted_by == "client")

@@ -35,9 +35,9 @@ def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
     if not isinstance(rows, list):
         return replace(cluster, region_list=replace(before, error=str(data.get("msg") or "no list")[:200]))
     is_recent = before.at is not None and obs.t - before.at <= MAX_COMPARED_AGE_S
-    known = {region.id: region for region in before.regions} if is_recent else {}
+    known_regions = {region.id: region for region in before.regions} if is_recent else {}
     read = {r.id: r for row in rows[: caps.MAX_LISTED_REGIONS] if (r := _read_region(read_mapping(row))).id}
-    regions = tuple(_add_change(known.get(region.id), region, obs.t) for region in read.values())
+    regions = tuple(_add_change(known_regions.get(region.id), region, obs.t) for region in read.values())
     total = max(parse_whole(body.get("count")) or 0, len(regions))
     return replace(cluster, region_list=RegionList(obs.t, total, regions, total <= caps.MAX_LISTED_REGIONS))
 
@@ -128,8 +128,8 @@ def is_pd_leader_known(cluster: Cluster) -> bool:
     good = [p.at for p in probes if p.reach is Reach.OK]
     if not good or not cluster.sparse:
         return bool(good)
-    lost = [p.down_since or p.at for p in probes if p.reach in _LEADER_FAILURES]
-    return not lost or max(good) > max(lost)
+    loss_times = [p.down_since or p.at for p in probes if p.reach in _LEADER_FAILURES]
+    return not loss_times or max(good) > max(loss_times)
 
 
 def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
@@ -140,21 +140,21 @@ def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     rows = [r for r in answer.body[: caps.MAX_STORES] if isinstance(r, Mapping) and _read_int(r.get("id")) is not None]
     # A heartbeat older than the known one comes from another leader with older data.
-    known = _map_stores_by_id(cluster)
+    stores_by_id = _map_stores_by_id(cluster)
     ignores_older = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
     if cluster.stores and (
-        was_leader_unknown or (not ignores_older and any(_is_older_heartbeat(known, row) for row in rows))
+        was_leader_unknown or (not ignores_older and any(_is_older_heartbeat(stores_by_id, row) for row in rows))
     ):
         cluster = replace(cluster, pd_resumed=obs.t)
         ignores_older = True
-    cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, known))
+    cluster = replace(cluster, pd_clock=_estimate_clock_offset(cluster.pd_clock, obs.t, rows, stores_by_id))
     stores = dict(cluster.stores)
     for row, name in zip(rows, name_stores(cluster, rows), strict=True):
-        if (before := known.get(int(row["id"]))) is not None and before.name != name:
+        if (before := stores_by_id.get(int(row["id"]))) is not None and before.name != name:
             stores = _rename_store(stores, int(row["id"]), name, cluster.probes)
         address = _read_text(row.get("addr")) or name
         store = stores.get(name) or Store(name)
-        if ignores_older and store.pd is not None and _is_older_heartbeat(known, row):
+        if ignores_older and store.pd is not None and _is_older_heartbeat(stores_by_id, row):
             continue  # the whole row is out of date: state, space, leaders and scores come with the heartbeat
         stores[name] = replace(store, pd=_build_pd_store(store.pd, row, address, obs.t, cluster.pd_clock))
     return _drop_departed(replace(cluster, stores=stores), rows)
@@ -166,17 +166,17 @@ def _drop_departed(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> Clust
     One whose instance runs has to be on its way out. The short list of those that are leaving tells nothing.
     """
     is_whole = len(rows) < caps.MAX_STORES and any(row.get("state") not in LEAVING_STATES for row in rows)
-    listed = {row["id"] for row in rows}
-    described = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
-    unlisted = {name: pd for name, pd in described.items() if pd.id not in listed}
-    if not is_whole or not (unlisted or cluster.departed):
+    listed_ids = {row["id"] for row in rows}
+    pd_stores = {name: store.pd for name, store in cluster.stores.items() if store.pd is not None}
+    unlisted_stores = {name: pd for name, pd in pd_stores.items() if pd.id not in listed_ids}
+    if not is_whole or not (unlisted_stores or cluster.departed):
         return cluster
     running = {name for name, instance in cluster.instances.items() if instance.state == "running"}
-    gone = {name for name, pd in unlisted.items() if is_leaving(pd) or name not in running}
-    earlier = cluster.departed - described.keys()  # A new store may take the name.
-    departed = gone | set(sorted(earlier)[: caps.MAX_STORES])
-    stores = {name: store for name, store in cluster.stores.items() if name not in gone}
-    return replace(cluster, stores=stores, departed=frozenset(departed))
+    gone_names = {name for name, pd in unlisted_stores.items() if is_leaving(pd) or name not in running}
+    departed_before = cluster.departed - pd_stores.keys()  # A new store may take the name.
+    departed_names = gone_names | set(sorted(departed_before)[: caps.MAX_STORES])
+    stores = {name: store for name, store in cluster.stores.items() if name not in gone_names}
+    return replace(cluster, stores=stores, departed=frozenset(departed_names))
 
 
 def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str]:
@@ -191,12 +191,12 @@ def name_stores(cluster: Cluster, rows: Sequence[Mapping[str, Any]]) -> list[str
     places = AddressBook(c for c in cluster.instances.values() if c.role not in (Role.PD, Role.LOAD))
     before = {store_id: store.name for store_id, store in _map_stores_by_id(cluster).items()}
     addresses = [_read_text(row.get("addr")) or f"store-{row['id']}" for row in rows]
-    superseded = find_superseded(rows)
+    superseded_rows = find_superseded(rows)
     id_names = [f"store-{row['id']}" for row in rows]
     names = []
     for row, address, id_name in zip(rows, addresses, id_names, strict=True):
         default_name = places.find_component(address) or before.get(int(row["id"])) or name_by_address(address)
-        names.append(id_name if row["id"] in superseded else default_name)
+        names.append(id_name if row["id"] in superseded_rows else default_name)
     return _replace_shared(_replace_shared(names, addresses), id_names)
 
 
@@ -216,19 +216,19 @@ def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed:
 
     The name changes when its instance becomes known, or when a second store appears on the same host.
     """
-    renamed = dict(stores)
+    renamed_stores = dict(stores)
     for other, store in stores.items():
         if other == name or store.pd is None or store.pd.id != store_id:
             continue
         without_pd = replace(store, pd=None)
         if without_pd == Store(other) and other not in probed:
-            del renamed[other]
+            del renamed_stores[other]
         else:
-            renamed[other] = without_pd
-        present = renamed.get(name) or Store(name)
+            renamed_stores[other] = without_pd
+        present = renamed_stores.get(name) or Store(name)
         if present.pd is None:
-            renamed[name] = replace(present, pd=store.pd)
-    return renamed
+            renamed_stores[name] = replace(present, pd=store.pd)
+    return renamed_stores
 
 
 def _is_older_heartbeat(known: Mapping[int, Store], row: Mapping[str, Any]) -> bool:
@@ -273,7 +273,7 @@ def _build_pd_store(
 ) -> PdStore:
     beat = _read_int(row.get("last_heartbeat"))
     state = _read_text(row.get("state"))
-    same = before is not None and before.state == state
+    is_same_state = before is not None and before.state == state
     start_s = _read_int(row.get("start"))
     restarts = before.restarted_at if before else ()
     if before is not None and before.start_s and (start_s or 0) > before.start_s:
@@ -288,7 +288,7 @@ def _build_pd_store(
         slow_score=_read_int(row.get("slow_score")),
         at=t,
         beat_at=_date_heartbeat(before, beat, clock),
-        state_since=before.state_since if same and before else t,
+        state_since=before.state_since if is_same_state and before else t,
         capacity=_read_size(row, "capacity"),
         available=_read_size(row, "available"),
         version=_read_text(row.get("version")),
@@ -317,8 +317,8 @@ def _date_heartbeat(before: PdStore | None, beat_ns: int | None, clock: float | 
 
 
 def _read_network_scores(value: Any) -> dict[int, int]:
-    found = value if isinstance(value, Mapping) else {}
-    scores = {parse_whole(peer): _read_int(score) for peer, score in islice(found.items(), caps.MAX_STORES)}
+    mapping = value if isinstance(value, Mapping) else {}
+    scores = {parse_whole(peer): _read_int(score) for peer, score in islice(mapping.items(), caps.MAX_STORES)}
     return {peer: score for peer, score in scores.items() if peer is not None and score is not None}
 
 
@@ -334,9 +334,9 @@ def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
         return cluster
     if name == cluster.previous_leader and t - cluster.leader_since < STALE_LEADER_S:
         return cluster
-    changed = t if cluster.leader is not None else cluster.leader_changed
+    changed_at = t if cluster.leader is not None else cluster.leader_changed
     return replace(
-        cluster, leader=name, leader_since=t, leader_changed=changed, previous_leader=cluster.leader, pd_clock=None
+        cluster, leader=name, leader_since=t, leader_changed=changed_at, previous_leader=cluster.leader, pd_clock=None
     )
 
 
@@ -345,10 +345,12 @@ def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
     cluster, answer = fold_answer(cluster, obs, "members")
     if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
         return cluster
-    listed = answer.body.get("members")
-    if isinstance(listed, Mapping):
-        cluster = replace(cluster, member_count=_read_int(answer.body.get("n")) or len(listed))
-        cluster = _update_members(cluster, {str(k): str(v) for k, v in islice(listed.items(), caps.MAX_MEMBERS)})
+    listed_members = answer.body.get("members")
+    if isinstance(listed_members, Mapping):
+        cluster = replace(cluster, member_count=_read_int(answer.body.get("n")) or len(listed_members))
+        cluster = _update_members(
+            cluster, {str(k): str(v) for k, v in islice(listed_members.items(), caps.MAX_MEMBERS)}
+        )
     leader = find_member_component(cluster, _read_text(answer.body.get("leader")))
     etcd_leader = find_member_component(cluster, _read_text(answer.body.get("etcd_leader")))
     member = replace(_get_member(cluster, obs.src), leader=leader, etcd_leader=etcd_leader)
@@ -369,12 +371,18 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
         or cluster.member_names.get(name, name)
         for name, url in urls.items()
     }
-    added = {c: Member(c) for c in names.values() if c not in cluster.members}
-    renamed = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
-    listed = replace(cluster, member_names=names)
-    members = {n: m for n, m in {**cluster.members, **added}.items() if n not in renamed and not is_stranger(listed, n)}
+    added_members = {c: Member(c) for c in names.values() if c not in cluster.members}
+    renamed_members = {n for n, c in names.items() if n != c and n in cluster.members and n not in cluster.probes}
+    named_cluster = replace(cluster, member_names=names)
+    members = {
+        n: m
+        for n, m in {**cluster.members, **added_members}.items()
+        if n not in renamed_members and not is_stranger(named_cluster, n)
+    }
     strangers = cluster.members.keys() - members.keys()
-    return replace(listed, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers})
+    return replace(
+        named_cluster, members=members, probes={n: p for n, p in cluster.probes.items() if n not in strangers}
+    )
 
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
@@ -407,9 +415,9 @@ def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
     term = _read_int(answer.body.get("term"))
     if term is not None and term != member.term:
         member = replace(member, term=term)
-    applied = _read_int(answer.body.get("applied"))
-    if applied != member.applied:
-        member = replace(member, applied=applied, applied_at=obs.t)
+    applied_index = _read_int(answer.body.get("applied"))
+    if applied_index != member.applied:
+        member = replace(member, applied=applied_index, applied_at=obs.t)
     member = replace(member, has_etcd_leader=answer.body.get("leader") not in (None, "", "0"))
     return _add_member(cluster, member)
 

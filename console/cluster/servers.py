@@ -55,26 +55,28 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `sql-servers`: `[{addr, status_addr, alive}]` from PD's etcd, which keeps the entry of a dead TiDB."""
-    listed = HttpAnswer.parse(obs.data).body
-    if not isinstance(listed, list):
+    listed_servers = HttpAnswer.parse(obs.data).body
+    if not isinstance(listed_servers, list):
         return cluster
-    rows = {str(row["addr"]): row for row in map(read_mapping, listed[: caps.MAX_STORES]) if row.get("addr")}
+    rows = {str(row["addr"]): row for row in map(read_mapping, listed_servers[: caps.MAX_STORES]) if row.get("addr")}
     is_served = any(row.get("alive") is True for row in rows.values())
     counts = Counter(map(name_by_address, rows))
     known = {s.address: name for name, s in cluster.sql_servers.items()}
     servers = {}
     for address, row in rows.items():
-        short = name_by_address(address)
+        short_name = name_by_address(address)
         has_lease = row.get("alive") is True
-        name = known.get(address) or (short if guess_role(short) is Role.TIDB and counts[short] == 1 else address)
+        name = known.get(address) or (
+            short_name if guess_role(short_name) is Role.TIDB and counts[short_name] == 1 else address
+        )
         before = cluster.sql_servers.get(name) or SqlServer(is_former=is_served)
         status_address = str(row.get("status_addr") or "")
         servers[name] = SqlServer(
             before.metrics, address, status_address, has_lease, before.is_former and not has_lease
         )
     # The entry of one that was probed stays for the session, as its probes do.
-    kept = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
-    return replace(cluster, sql_servers=kept | servers)
+    kept_servers = {n: replace(s, has_lease=False) for n, s in cluster.sql_servers.items() if n in cluster.probes}
+    return replace(cluster, sql_servers=kept_servers | servers)
 
 
 def _read_metrics(before: StoreMetrics | None, obs: Observation) -> StoreMetrics:
@@ -123,12 +125,14 @@ def add_served_interval(cluster: Cluster, t: float) -> Cluster:
         return replace(cluster, workload=replace(load, intervals=(*load.intervals, statements)[-MAX_INTERVALS:]))
     if _has_served_sql(load, t):
         return cluster
-    counted = _list_counted(cluster, t)
-    if not counted or (t < SCRAPED_S and len(counted) < len(cluster.stores)):
+    counted_metrics = _list_counted(cluster, t)
+    if not counted_metrics or (t < SCRAPED_S and len(counted_metrics) < len(cluster.stores)):
         return cluster
-    interval = _sum_up(counted, t, t - latest if latest is not None else max(m.seconds for m in counted))
-    if len(counted) == sum(store.metrics is not None for store in cluster.stores.values()):
-        interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted))
+    interval = _sum_up(
+        counted_metrics, t, t - latest if latest is not None else max(m.seconds for m in counted_metrics)
+    )
+    if len(counted_metrics) == sum(store.metrics is not None for store in cluster.stores.values()):
+        interval = replace(interval, scraped_at=fmean(metrics.at for metrics in counted_metrics))
     if not load.by_stores or load.by_sql:
         if load.last_summary is not None and interval.ops < MIN_SERVED:
             return cluster
@@ -162,13 +166,13 @@ def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Inter
     A lost one serves nothing.
     """
     live = [h.name for h in evaluate_components(cluster, Role.TIDB) if h.condition is not Condition.LOST]
-    known = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
-    counted = [m for m in known if m is not None and _is_current(m, t, "sql_n")]
+    known_metrics = (cluster.sql_servers[name].metrics for name in live if name in cluster.sql_servers)
+    counted_metrics = [m for m in known_metrics if m is not None and _is_current(m, t, "sql_n")]
     load = cluster.workload
-    if not counted and (live or not load.by_sql):
+    if not counted_metrics and (live or not load.by_sql):
         return None
-    seconds = t - latest if latest is not None else max((m.seconds for m in counted), default=MIN_INTERVAL_S)
-    asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted) for name in _SQL_COUNTERS)
+    seconds = t - latest if latest is not None else max((m.seconds for m in counted_metrics), default=MIN_INTERVAL_S)
+    asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted_metrics) for name in _SQL_COUNTERS)
     if asked < MIN_SERVED and not _has_served_sql(load, t):
         return None
     return _build_interval(t, seconds, asked, failed, 1e6 * spent_s / timed if timed > 0 else None)
@@ -193,9 +197,9 @@ def _is_client_heard(cluster: Cluster, t: float) -> bool:
 
 def _list_counted(cluster: Cluster, t: float) -> list[StoreMetrics]:
     """Return the metrics of the stores that can serve at this moment, each with its rates."""
-    lost = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
-    known = (s.metrics for s in cluster.stores.values() if s.name not in lost)
-    return [metrics for metrics in known if metrics is not None and _is_current(metrics, t)]
+    lost_stores = {h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST}
+    known_metrics = (s.metrics for s in cluster.stores.values() if s.name not in lost_stores)
+    return [metrics for metrics in known_metrics if metrics is not None and _is_current(metrics, t)]
 
 
 def _is_current(metrics: StoreMetrics, t: float, counter: str = "grpc_n") -> bool:
@@ -210,13 +214,13 @@ def _sum_up(counted: list[StoreMetrics], t: float, seconds: float) -> Interval:
 
 def _build_interval(t: float, seconds: float, asked: float, failed: float, mean_us: float | None) -> Interval:
     failed = min(asked, max(0.0, failed))
-    served = max(0.0, asked - failed)
-    count = round(served * seconds)
+    served_ops = max(0.0, asked - failed)
+    count = round(served_ops * seconds)
     return Interval(
         t=t,
         seconds=seconds,
         count=count,
-        ops=served,
+        ops=served_ops,
         mean_us=mean_us if count else None,
         errors=round(failed * seconds),
         p99_us=None,
@@ -234,8 +238,8 @@ def find_request_start(t: float, answer: HttpAnswer) -> float:
     """Return when the request for this answer was made; for a time-out the silence began then."""
     if answer.reach not in _TIMED_OUT:
         return t
-    waited = SILENCE_S if answer.rtt_ms is None else answer.rtt_ms / 1000
-    return t - waited
+    waited_s = SILENCE_S if answer.rtt_ms is None else answer.rtt_ms / 1000
+    return t - waited_s
 
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:

@@ -88,8 +88,10 @@ def start_anew(load: Workload, *, by_stores: bool, by_sql: bool = False) -> Work
 
 def _add_unknown_line(load: Workload, line: str) -> Workload:
     """Count a line that is neither summary nor log: a torn summary, decoration, or output that cannot be read."""
-    known = load.finished or not line.strip() or (line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line))
-    return load if known else replace(load, not_understood=load.not_understood + 1)
+    is_known = (
+        load.finished or not line.strip() or (line.startswith(_KNOWN_PREFIXES) and not _OTHER_FIGURES.search(line))
+    )
+    return load if is_known else replace(load, not_understood=load.not_understood + 1)
 
 
 def fold_suppressed(cluster: Cluster, obs: Observation) -> Cluster:
@@ -129,9 +131,9 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
     if load.counted_by != "client":
         load = start_anew(load, by_stores=False)
     latest = load.intervals[-1] if load.intervals else None
-    kept = load.intervals
+    kept_intervals = load.intervals
     if latest is not None and row.elapsed_s is None and t - latest.t < _SAME_INTERVAL_S:
-        kept = load.intervals[:-1]
+        kept_intervals = load.intervals[:-1]
     else:
         seconds = row.seconds or (t - latest.t if latest is not None else row.elapsed_s) or 0.0
         latest = Interval(
@@ -149,7 +151,9 @@ def _add_interval(load: Workload, t: float, row: IntervalRow) -> Workload:
         errors=latest.errors + round(row.errors * seconds),
         spent_us=spent_us,
     )
-    return replace(load, intervals=(*kept, interval)[-MAX_INTERVALS:], last_summary=t, finished=False, not_understood=0)
+    return replace(
+        load, intervals=(*kept_intervals, interval)[-MAX_INTERVALS:], last_summary=t, finished=False, not_understood=0
+    )
 
 
 def compare_throughput(load: Workload, since: float) -> tuple[float, float] | None:
@@ -177,17 +181,17 @@ def _add_log_line(load: Workload, t: float, line: str, instances: Iterable[Insta
 
 def _remove_complaints(load: Workload, service: str) -> Workload:
     """Remove the complaints about a component that has answered."""
-    kept = {k: v for k, v in load.complaints.items() if k[0] != service}
-    return load if len(kept) == len(load.complaints) else replace(load, complaints=kept)
+    kept_complaints = {k: v for k, v in load.complaints.items() if k[0] != service}
+    return load if len(kept_complaints) == len(load.complaints) else replace(load, complaints=kept_complaints)
 
 
 def _add_complaint(load: Workload, t: float, service: str, kind: ClientErrorKind, address: str) -> Workload:
     complaints = load.complaints
-    earlier = complaints.get((service, kind))
-    if earlier and t - earlier.at <= _BURST_S:
-        complaint = replace(earlier, at=t, count=earlier.count + 1)
+    earlier_complaint = complaints.get((service, kind))
+    if earlier_complaint and t - earlier_complaint.at <= _BURST_S:
+        complaint = replace(earlier_complaint, at=t, count=earlier_complaint.count + 1)
     else:
         complaint = ClientErrorBurst(at=t, first=t, kind=kind, address=address)
-    if earlier is None and len(complaints) >= MAX_COMPLAINTS:
+    if earlier_complaint is None and len(complaints) >= MAX_COMPLAINTS:
         return load
     return replace(load, complaints={**complaints, (service, kind): complaint})

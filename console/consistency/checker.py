@@ -66,12 +66,12 @@ def check_history(
     by_key: dict[int | str | None, list[Operation]] = {}
     for operation in operations:
         by_key.setdefault(operation.key, []).append(operation)
-    checked = sum(each.outcome is OperationOutcome.DONE or bool(each.found) for each in operations)
+    checked_count = sum(each.outcome is OperationOutcome.DONE or bool(each.found) for each in operations)
     unknown = sum(each.outcome is OperationOutcome.UNKNOWN and each.function != "read" for each in operations)
-    undecided = list(by_key.values())
+    undecided_histories = list(by_key.values())
     for _ in range(2):  # every key gets its share first, so that a hard one cannot hide the violation of another
-        keys = undecided
-        undecided = []
+        keys = undecided_histories
+        undecided_histories = []
         share = budget // max(len(keys), 1)
         for of_key in keys:
             steps = StepBudget(share)
@@ -82,22 +82,25 @@ def check_history(
                     violation = _check_set(of_key) if _is_set(of_key, model) else _check_register(of_key, steps)
             except OutOfBudgetError:
                 violation = None
-                undecided.append(of_key)
+                undecided_histories.append(of_key)
             if violation:
                 evidence = {id(each): each for each in (*violation.context, *violation.conflicting, violation.culprit)}
                 reason = _describe_violation(violation, word_moments)
                 return Analysis(
-                    Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked, unknown
+                    Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked_count, unknown
                 )
             budget -= share - max(steps.steps, 0)
-    if undecided:
-        reason = f"The search ran out of steps on {pluralize(len(undecided), 'key')}; unique values need no search."
-        return Analysis(Verdict.UNKNOWN, reason, (), checked, unknown)
-    if not checked:
-        return Analysis(Verdict.NOT_TESTED, "No operation was done.", (), checked, unknown)
-    if untested := _describe_untested(by_key.values(), model):
-        return Analysis(Verdict.NOT_TESTED, untested, (), checked, unknown)
-    return Analysis(Verdict.VALID, "", (), checked, unknown)
+    if undecided_histories:
+        reason = (
+            f"The search ran out of steps on {pluralize(len(undecided_histories), 'key')}; "
+            "unique values need no search."
+        )
+        return Analysis(Verdict.UNKNOWN, reason, (), checked_count, unknown)
+    if not checked_count:
+        return Analysis(Verdict.NOT_TESTED, "No operation was done.", (), checked_count, unknown)
+    if untested_reason := _describe_untested(by_key.values(), model):
+        return Analysis(Verdict.NOT_TESTED, untested_reason, (), checked_count, unknown)
+    return Analysis(Verdict.VALID, "", (), checked_count, unknown)
 
 
 def _is_set(operations: list[Operation], model: Model) -> bool:
@@ -110,27 +113,27 @@ def _is_set(operations: list[Operation], model: Model) -> bool:
 
 def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:
     """Return why the reads of a history without a contradiction do not show that its writes were kept."""
-    done = [each for each in chain(*keys) if each.outcome is OperationOutcome.DONE or each.found]
-    reads = [each for each in done if each.function in ("read", "cas")]
-    functions = {each.function for each in done}
+    completed_operations = [each for each in chain(*keys) if each.outcome is OperationOutcome.DONE or each.found]
+    reads = [each for each in completed_operations if each.function in ("read", "cas")]
+    functions = {each.function for each in completed_operations}
     if model is Model.BANK and "transfer" in functions and len(reads) < 2:
         return "A bank was read only once, so no totals can be compared." if reads else "A bank was never read."
     if unread := sum(map(_count_unread_elements, keys)):
         return f"No read of the set looked for {pluralize(unread, 'acknowledged element')}."
     # Registers and banks usually end without a last read, and each write hides the one before it anyway.
-    writes = [each for each in done if each.function in ("write", "transfer") and each.began >= 0]
+    writes = [each for each in completed_operations if each.function in ("write", "transfer") and each.began >= 0]
     last_read = max((each.ended for each in reads), default=-inf)
-    late = sum(each.began > last_read for each in writes)
-    if 2 * late > len(writes):
-        return f"Nothing was read after {late:,} of {pluralize(len(writes), 'acknowledged write')}."
+    late_write_count = sum(each.began > last_read for each in writes)
+    if 2 * late_write_count > len(writes):
+        return f"Nothing was read after {late_write_count:,} of {pluralize(len(writes), 'acknowledged write')}."
     return None
 
 
 def _count_unread_elements(operations: list[Operation]) -> int:
     """Return how many acknowledged adds no read has shown. Without a violation, no read began after them."""
-    done = [each for each in operations if each.outcome is OperationOutcome.DONE]
-    unread = {each.value for each in done if each.function == "add"}
-    for each in reversed(done):
+    completed_operations = [each for each in operations if each.outcome is OperationOutcome.DONE]
+    unread = {each.value for each in completed_operations if each.function == "add"}
+    for each in reversed(completed_operations):
         if unread and each.function == "read":
             unread.difference_update(each.value or ())
     return len(unread)
@@ -146,30 +149,30 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
     for each in sorted(operations, key=lambda each: (each.outcome is OperationOutcome.NOT_DONE, each.began)):
         if each.function == "add":
             adds.setdefault(each.value, each)
-    done = sorted((each for each in operations if each.outcome is OperationOutcome.DONE), key=_find_end)
+    completed_operations = sorted((each for each in operations if each.outcome is OperationOutcome.DONE), key=_find_end)
     elements: list[Any] = []  # those of `proofs`, in the order of `ends`
     ends: list[float] = []
     add_counts = Counter(
         each.value for each in operations if each.function == "add" and each.outcome is not OperationOutcome.NOT_DONE
     )
-    for each in done:
+    for each in completed_operations:
         if each.function == "read" and not isinstance(each.value, list | tuple | None):
             return _Violation(each, objection="a set is a list of its elements")
-        held = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
+        held_elements = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
         due = elements[: bisect_left(ends, each.began)] if each.function == "read" else []
-        if lost := [element for element in due if element not in held]:
-            act = f"read the set without {_show(lost[0])}"
-            if len(lost) > 1:
-                act += f" and {len(lost) - 1:,} more"
-            return _Violation(each, [proofs[lost[0]]], act=act)
-        for element in [element for element in held if element not in proofs]:
+        if lost_elements := [element for element in due if element not in held_elements]:
+            act = f"read the set without {_show(lost_elements[0])}"
+            if len(lost_elements) > 1:
+                act += f" and {len(lost_elements) - 1:,} more"
+            return _Violation(each, [proofs[lost_elements[0]]], act=act)
+        for element in [element for element in held_elements if element not in proofs]:
             add = adds.get(element)
             if add is None or add.outcome is OperationOutcome.NOT_DONE or add.began > each.ended:
                 return _blame_source(each, add, "added")._replace(act=f"read the set with {_show(element)}")
             proofs[element] = each
             elements.append(element)
             ends.append(each.ended)
-        has_repeats = each.function == "read" and len(held) < len(each.value or ())
+        has_repeats = each.function == "read" and len(held_elements) < len(each.value or ())
         if has_repeats and (duplicate := _find_duplicate(each, add_counts)):
             return duplicate
     return None
@@ -258,19 +261,23 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     if not evidence:
         return None
     culprit = evidence[0]
-    conflicting = sorted(evidence[1:], key=_find_end)
+    conflicting_operations = sorted(evidence[1:], key=_find_end)
     saw = find_effect(culprit).saw
-    objection = f"no write of {_show(saw)} fits {'in between' if conflicting else 'before'}"
-    if len(conflicting) > 1 or any(each.ended >= culprit.began for each in conflicting) or saw is None:
+    objection = f"no write of {_show(saw)} fits {'in between' if conflicting_operations else 'before'}"
+    if (
+        len(conflicting_operations) > 1
+        or any(each.ended >= culprit.began for each in conflicting_operations)
+        or saw is None
+    ):
         objection = "no order of the writes explains that"
-    return _Violation(culprit, conflicting, objection=objection)
+    return _Violation(culprit, conflicting_operations, objection=objection)
 
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
     saw = find_effect(reader).saw
     writes = (each for each in operations if each.function != "read" and each.outcome is OperationOutcome.NOT_DONE)
-    refused = (each for each in writes if (each.value[1] if each.function == "cas" else each.value) == saw)
-    return _blame_source(reader, next(refused, None))
+    refused_writes = (each for each in writes if (each.value[1] if each.function == "cas" else each.value) == saw)
+    return _blame_source(reader, next(refused_writes, None))
 
 
 class _Chains:
@@ -291,22 +298,22 @@ class _Chains:
 
     def _link_swaps(self) -> _Violation | None:
         # An unknown write has happened if its value was seen, also by a swap that has happened. The rest is left out.
-        happened = [value for value, each in self._writers.items() if self._is_proven(value, each)]
-        for value in happened:  # which grows
+        proven_values = [value for value, each in self._writers.items() if self._is_proven(value, each)]
+        for value in proven_values:  # which grows
             writer = self._writers[value]
             if writer.function != "cas":
                 self._heads.append(value)
                 continue
-            replaced = writer.value[0]
-            source = self._writers.get(replaced)
-            if replaced is not None and source is None:
+            replaced_value = writer.value[0]
+            source = self._writers.get(replaced_value)
+            if replaced_value is not None and source is None:
                 return _blame_missing_write(writer, self._operations)
-            if (rival := self._swaps.setdefault(replaced, writer)) is not writer:
+            if (rival := self._swaps.setdefault(replaced_value, writer)) is not writer:
                 first, second = sorted((rival, writer), key=_GET_BEGAN)
                 proofs = [read for each in (first, second) for read in self._list_proof(each)]
                 return _Violation(second, [first], [*filter(None, [source]), *proofs])
-            if source and not self._is_proven(replaced, source):
-                happened.append(replaced)
+            if source and not self._is_proven(replaced_value, source):
+                proven_values.append(replaced_value)
         return None
 
     def _is_proven(self, value: Any, writer: Operation) -> bool:
@@ -327,7 +334,7 @@ class _Chains:
 
     def _measure_zones(self) -> _Violation | None:
         """Find the zone of each chain. Return a violation if a step of one ended before an earlier step began."""
-        unreached = dict(self._swaps)
+        unreached_swaps = dict(self._swaps)
         for head in self._heads:
             first_end = -inf if head is None else inf
             last_beginning = -inf
@@ -343,9 +350,9 @@ class _Chains:
                         last_beginning = each.began
                         latest = each
                     if each.function == "cas" and each.outcome is not OperationOutcome.NOT_DONE:
-                        unreached.pop(each.value[0], None)
+                        unreached_swaps.pop(each.value[0], None)
             self._zones.append(_Zone(first_end, last_beginning, head))
-        for value, swap in unreached.items():  # swaps in a circle
+        for value, swap in unreached_swaps.items():  # swaps in a circle
             return _Violation(swap, (), [self._writers[value]], "that value can only follow from this very swap")
         return None
 
@@ -380,39 +387,45 @@ def _blame_overlap(
     older: list[Operation], older_end: float, newer: list[Operation], writers: dict[Any, Operation]
 ) -> _Violation:
     """Return the violation of two chains of which each has to precede the other."""
-    replacing = min(newer, key=_find_end)
-    stale = min((each for each in older if each.began > replacing.ended), key=_GET_BEGAN)
-    following = min(
-        (each for each in newer if each.began > older_end), key=lambda each: (each is not replacing, each.began)
+    replacing_write = min(newer, key=_find_end)
+    stale = min((each for each in older if each.began > replacing_write.ended), key=_GET_BEGAN)
+    following_operation = min(
+        (each for each in newer if each.began > older_end), key=lambda each: (each is not replacing_write, each.began)
     )
-    preceding = [each for each in older if _find_end(each) < following.began]
-    sources = [writers[saw] for each in (stale, replacing, following) if (saw := find_effect(each).saw) in writers]
-    context = sources if any(each in sources for each in preceding) else sources + preceding[-1:]
-    if following.began > stale.ended:
-        return _Violation(following, [replacing, stale], context)
-    return _Violation(stale, [replacing], [*context, following])
+    preceding_operations = [each for each in older if _find_end(each) < following_operation.began]
+    sources = [
+        writers[saw]
+        for each in (stale, replacing_write, following_operation)
+        if (saw := find_effect(each).saw) in writers
+    ]
+    context = sources if any(each in sources for each in preceding_operations) else sources + preceding_operations[-1:]
+    if following_operation.began > stale.ended:
+        return _Violation(following_operation, [replacing_write, stale], context)
+    return _Violation(stale, [replacing_write], [*context, following_operation])
 
 
 def _describe_violation(violation: _Violation, word_moments: MomentWording) -> str:
     culprit, conflicting, context, objection, act = violation
     moments = {culprit.began, *(each.ended for each in conflicting), *(each.began for each in context[:1] if objection)}
-    when = word_moments(moments)
+    time_text = word_moments(moments)
     clauses = []
     for each in conflicting:
         if each.outcome is OperationOutcome.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:
             saw = "it" if act else _show(find_effect(each).saw)
-            clauses.append(f"client {_show_name(each.client)} had read {saw} {when[each.ended]}")
+            clauses.append(f"client {_show_name(each.client)} had read {saw} {time_text[each.ended]}")
         else:
             outcome = "acknowledged" if each.outcome is OperationOutcome.DONE else "refused"
-            clauses.append(f"{_name_write(each)} was {outcome} {when[each.ended]}")
+            clauses.append(f"{_name_write(each)} was {outcome} {time_text[each.ended]}")
     if objection:
-        clauses.append(objection.replace("{}", when[context[0].began]) if context else objection)
+        clauses.append(objection.replace("{}", time_text[context[0].began]) if context else objection)
     preposition = "from" if culprit.function == "read" else "on"
     node = f" {preposition} {_show_name(culprit.node)}" if culprit.node else ""
     act = act or describe_act(culprit)
-    return f"Client {_show_name(culprit.client)} {act}{node} {when[culprit.began]}, although {join_words(clauses)}."
+    return (
+        f"Client {_show_name(culprit.client)} {act}{node} {time_text[culprit.began]}, although {join_words(clauses)}."
+    )
 
 
 def describe_act(operation: Operation) -> str:

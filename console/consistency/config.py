@@ -60,9 +60,9 @@ class CheckConfig(msgspec.Struct, frozen=True):
 
 def build_config(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckConfig:
     """Return the configuration of a check of a lab."""
-    needed = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
+    needed_settings = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
     return CheckConfig(
-        run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed, lab.simulated_at
+        run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed_settings, lab.simulated_at
     )
 
 
@@ -164,8 +164,8 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
         )
         states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
         error = states[-1].error if states and not states[-1].is_running else "the recorder could not remove them"
-        left = "keys" if parts else "database"
+        leftover_kind = "keys" if parts else "database"
         owner = "load" if is_load_run(run) else "consistency check"
         may_remain = bool(error) and not (states and states[-1].is_cluster_gone)
-        messages.append((f"found the {left} of the {owner} {run}; {error or 'removed'}", may_remain))
+        messages.append((f"found the {leftover_kind} of the {owner} {run}; {error or 'removed'}", may_remain))
     return messages

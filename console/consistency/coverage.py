@@ -57,8 +57,8 @@ class FaultCoverage:
         """Return why the check has not tested every fault."""
         if not self.unmet:
             return None
-        more = f" (and so did {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""
-        return f"{self.unmet[0]} met no operation, because no key of the check was led there{more}"
+        overflow_text = f" (and so did {len(self.unmet) - 1} more)" if len(self.unmet) > 1 else ""
+        return f"{self.unmet[0]} met no operation, because no key of the check was led there{overflow_text}"
 
 
 def _is_met(fault: Sequence[Injection], served: Collection[str]) -> bool:

@@ -205,12 +205,12 @@ class History:
         for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(analysis.evidence)]):
             if value is None or self._check(of_key, value, HINT_BUDGET).verdict in _UNEXPLAINED:
                 continue
-            shown = clean_line(json.dumps(value), MAX_SHOWN_LENGTH)
-            option = f"--initial {shlex.quote(shown)}"
+            value_text = clean_line(json.dumps(value), MAX_SHOWN_LENGTH)
+            option = f"--initial {shlex.quote(value_text)}"
             if was_there_before(value, self.operations):
                 place = self.name_place(analysis.evidence[-1].began)
-                raise HistoryError(f"{place}: the register holds {shown} before any write; say so with {option}")
-            return f"If the register held {shown} at first, say so with {option}."
+                raise HistoryError(f"{place}: the register holds {value_text} before any write; say so with {option}")
+            return f"If the register held {value_text} at first, say so with {option}."
         return None
 
     def locate(self, moment: float) -> tuple[int, float | None]:
@@ -261,8 +261,10 @@ class History:
         event.value = self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
             if event.process in self._open:
-                earlier = self.name_place(self._open[event.process][0])
-                raise ValueError(f"process {event.process} begins an operation, but that of {earlier} has not ended")
+                earlier_place = self.name_place(self._open[event.process][0])
+                raise ValueError(
+                    f"process {event.process} begins an operation, but that of {earlier_place} has not ended"
+                )
             if event.f == "cas" and not is_pair(event.value):
                 raise ValueError("the value of a cas is [expected, new]")
             self._open[event.process] = number, event
@@ -285,7 +287,7 @@ class History:
     ) -> None:
         function = invocation.f
         value = invocation.value
-        found = ()
+        found_values = ()
         share = self._shared.setdefault
         if self._mismatch is None and (reason := describe_event_mismatch(function, value, completion.value, outcome)):
             self._mismatch = Mismatch(began, reason)
@@ -296,14 +298,16 @@ class History:
             value = completion.value
             self._has_late_value = self._has_late_value or value is not None
         elif function == "cas" and outcome is OperationOutcome.NOT_DONE and completion.found is not None:
-            found = self._freeze(completion.found)
-            if type(found) is not tuple or len(found) > 1:
+            found_values = self._freeze(completion.found)
+            if type(found_values) is not tuple or len(found_values) > 1:
                 raise ValueError("found is a list of the one value that a cas has met")
         client = invocation.client if type(invocation.client) in (int, str) else invocation.process
         key = completion.key if invocation.key is None else invocation.key
         node = completion.node or invocation.node
         node = share(node, node) if type(node) is str else ""
-        self.operations.append(Operation(client, function, value, outcome, began, ended, share(key, key), node, found))
+        self.operations.append(
+            Operation(client, function, value, outcome, began, ended, share(key, key), node, found_values)
+        )
 
     def _freeze(self, value: Any, depth: int = 0) -> Any:
         """Return a value that can be hashed. `true` becomes a text, because Python takes it for 1."""
@@ -342,8 +346,10 @@ class History:
         """Raise HistoryError unless the operations are transfers, and reads of which some are of balances."""
         for each in self.operations:
             if each.function not in ("read", "transfer"):
-                other = Model.SET if each.function == "add" else Model.REGISTER
-                raise HistoryError(f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other}")
+                other_model = Model.SET if each.function == "add" else Model.REGISTER
+                raise HistoryError(
+                    f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other_model}"
+                )
         reads = [each for each in self.operations if each.function == "read" and each.outcome is OperationOutcome.DONE]
         if reads and not any(_are_balances(each.value) for each in reads):
             raise HistoryError(f"{self.name_place(reads[0].ended)}: the read of a bank is {{account: whole balance}}")
@@ -358,9 +364,9 @@ class History:
             if is_set_by_key.setdefault(each.key, each.function == "add") != (each.function == "add"):
                 raise HistoryError(f"{self.name_place(each.began)}: one key is both written and added to")
         if writes and (self._model is Model.SET) not in is_set_by_key.values():
-            other = Model.REGISTER if self._model is Model.SET else Model.SET
+            other_model = Model.REGISTER if self._model is Model.SET else Model.SET
             place = self.name_place(writes[0].began)
-            raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other}")
+            raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other_model}")
         answers = [each for each in self.operations if each.function == "read" and each.value is not None]
         of_sets = [each for each in answers if is_set_by_key.get(each.key)]
         if of_sets and not any(type(each.value) is tuple for each in of_sets):
@@ -375,10 +381,10 @@ class History:
             ranks[number] = rank
         for index, each in enumerate(self.operations):
             began = ranks[int(each.began)]
-            ended = ranks[int(each.ended)]
-            if ended < began:
+            end_rank = ranks[int(each.ended)]
+            if end_rank < began:
                 raise HistoryError(f"{self.name_place(each.ended)}: its time is before that of its invocation")
-            self.operations[index] = replace(each, began=began, ended=ended)
+            self.operations[index] = replace(each, began=began, ended=end_rank)
         self._lines = array("q", (self._lines[n] for n in order))
         self._times = array("d", (times[n] for n in order))
 

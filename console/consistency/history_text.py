@@ -41,12 +41,12 @@ def find_history_file(path: Path) -> Path:
     """Return the path itself, or the one history in the folder of a run. Raises HistoryError and OSError."""
     if not path.is_dir():
         return path
-    found = next(filter(None, (sorted(path.glob(name)) for name in _HISTORY_NAMES)), [])
-    if len(found) == 1:
-        return found[0]
-    if found:
-        names = clean_line(", ".join(file.name for file in found[:MAX_NAMED_FILES]), 300)
-        raise HistoryError(f"the folder has {len(found)} histories, such as {names}; name one")
+    files = next(filter(None, (sorted(path.glob(name)) for name in _HISTORY_NAMES)), [])
+    if len(files) == 1:
+        return files[0]
+    if files:
+        names = clean_line(", ".join(file.name for file in files[:MAX_NAMED_FILES]), 300)
+        raise HistoryError(f"the folder has {len(files)} histories, such as {names}; name one")
     example = path / "latest" if (path / "latest").is_dir() else "store/latest"
     raise HistoryError(f"the folder has no history.edn or history*.jsonl; name the folder of one run, as {example}")
 
@@ -101,15 +101,15 @@ class _ValueReader:
         if not self._peek():
             self._line = 1
             raise ValueError("it is empty")
-        closing = _CLOSING_BY_OPENING.get(self._peek(), "")
-        self._advance(self._start + len(closing))
-        while (first := self._peek()) != closing:
+        closing_bracket = _CLOSING_BY_OPENING.get(self._peek(), "")
+        self._advance(self._start + len(closing_bracket))
+        while (first := self._peek()) != closing_bracket:
             if not first:
                 raise ValueError("the list has no end; is the file cut off?")
             value, end = self._decode_next()
             yield self._line, value
             self._advance(end)
-        self._advance(self._start + len(closing))
+        self._advance(self._start + len(closing_bracket))
         if self._peek():
             raise ValueError("there is more after the end of the list")
 
@@ -153,10 +153,10 @@ class _ValueReader:
         self._start = position
 
     def _read_block(self, length: int) -> None:
-        rest = self._text[self._start :]
-        HISTORY_EVENT.check_size(len(rest))
-        block = self._file.read(max(length, len(rest)))
-        self._text = rest + block
+        remaining_text = self._text[self._start :]
+        HISTORY_EVENT.check_size(len(remaining_text))
+        block = self._file.read(max(length, len(remaining_text)))
+        self._text = remaining_text + block
         self._start = 0
         self._length += len(block)
         self._has_more = bool(block)
@@ -170,10 +170,10 @@ class _ValueReader:
         cause = f"nested deeper than {MAX_DEPTH} levels" if isinstance(error, RecursionError) else str(error)
         if isinstance(error, json.JSONDecodeError):
             line += self._text.count("\n", self._start, min(error.pos, len(self._text.rstrip())))
-            rest = self._text[error.pos :]
-            shown = rest[:20].partition("\n")[0]
+            remaining_text = self._text[error.pos :]
+            excerpt = remaining_text[:20].partition("\n")[0]
             language = "EDN" if isinstance(error, EdnError) else "JSON"
-            cause = f"not {language}: {error.msg.removesuffix(' at')} at {shown!r}"
-            if "\n" not in rest.strip() and "}" not in rest:
+            cause = f"not {language}: {error.msg.removesuffix(' at')} at {excerpt!r}"
+            if "\n" not in remaining_text.strip() and "}" not in remaining_text:
                 cause += "; is the file cut off?"
         return HistoryError(f"line {line}: {clean_line(cause, 200)}")

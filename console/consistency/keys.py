@@ -102,8 +102,10 @@ async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float)
 async def _remove_some(client: RawClient, prefix: bytes) -> str:
     """Delete keys until none is left. Returns an empty text only if there was none at all."""
     outcome = ""
-    while (listed := await client.scan(prefix, SCAN_LIMIT)).outcome is OperationOutcome.DONE and listed.found[0]:
-        if (deleted := await client.delete(listed.found[0])).outcome is not OperationOutcome.DONE:
-            return deleted.error
+    while (scan_result := await client.scan(prefix, SCAN_LIMIT)).outcome is OperationOutcome.DONE and scan_result.found[
+        0
+    ]:
+        if (delete_result := await client.delete(scan_result.found[0])).outcome is not OperationOutcome.DONE:
+            return delete_result.error
         outcome = "keys keep appearing"
-    return listed.error or outcome
+    return scan_result.error or outcome

@@ -64,10 +64,10 @@ def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
     """Return a sign that the reads give another kind of thing than was written. A few such reads are damage."""
     set_keys = {each.key for each in operations if each.function == "add"}
     writes = [each for each in operations if each.function != "read"]
-    written = [each.value[1] if each.function == "cas" else each.value for each in writes]
-    if len({tuple(dict(value)) for value in written if isinstance(value, FrozenMap)}) > 1 and not set_keys:
+    written_values = [each.value[1] if each.function == "cas" else each.value for each in writes]
+    if len({tuple(dict(value)) for value in written_values if isinstance(value, FrozenMap)}) > 1 and not set_keys:
         return Mismatch(writes[0].began, "the writes are maps with different keys, as of several registers at once")
-    shapes = {_name_shape(value) for value in written if value is not None}
+    shapes = {_name_shape(value) for value in written_values if value is not None}
     mismatch = None
     for read in operations:
         for value in _list_read_values(read, is_set=read.key in set_keys):
@@ -105,8 +105,8 @@ def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     certain = sorted(
         (each for each in operations if each.outcome is not OperationOutcome.UNKNOWN), key=lambda each: each.ended
     )
-    seen = (find_effect(each).saw for each in certain)
-    return list(dict.fromkeys(value for value in seen if value is not NO_VALUE))
+    seen_values = (find_effect(each).saw for each in certain)
+    return list(dict.fromkeys(value for value in seen_values if value is not NO_VALUE))
 
 
 def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:

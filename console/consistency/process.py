@@ -154,22 +154,22 @@ class CheckProcess:
 
     async def _run_until_stopped(self, recorder: Recorder) -> None:
         recording = asyncio.create_task(recorder.record())
-        stopped = asyncio.create_task(self._stop.wait())
-        spreading = asyncio.create_task(self._keys.keep_spreading())
-        covering = asyncio.create_task(self._keep_covering(recorder, self._coverage))
-        watching = asyncio.create_task(self._oracles.watch())
+        stopped_task = asyncio.create_task(self._stop.wait())
+        spreading_task = asyncio.create_task(self._keys.keep_spreading())
+        covering_task = asyncio.create_task(self._keep_covering(recorder, self._coverage))
+        watching_task = asyncio.create_task(self._oracles.watch())
         try:
-            await asyncio.wait({recording, stopped}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({recording, stopped_task}, return_when=asyncio.FIRST_COMPLETED)
         except asyncio.CancelledError:
             recording.cancel()
             await asyncio.wait({recording})
             raise
         finally:
-            for task in (stopped, spreading, covering, watching):
+            for task in (stopped_task, spreading_task, covering_task, watching_task):
                 task.cancel()
         recorder.stop()
         with contextlib.suppress(asyncio.CancelledError):
-            await watching  # An oracle that has failed must not pass for one that found nothing.
+            await watching_task  # An oracle that has failed must not pass for one that found nothing.
         try:
             await recording
         except ExceptionGroup as errors:
@@ -185,12 +185,12 @@ class CheckProcess:
             await self._note_faults(recorder, coverage)
 
     async def _note_faults(self, recorder: Recorder, coverage: FaultCoverage) -> None:
-        served = set(recorder.served)
+        served_parts = set(recorder.served)
         recorder.served.clear()
-        if served:  # Through SQL the servers are TiDBs, which have asked the leaders.
-            served |= self._keys.list_sql_leaders()
+        if served_parts:  # Through SQL the servers are TiDBs, which have asked the leaders.
+            served_parts |= self._keys.list_sql_leaders()
         try:
-            coverage.add_look(await self._journal.list_recent(), served, self._keys.list_stores())
+            coverage.add_look(await self._journal.list_recent(), served_parts, self._keys.list_stores())
         except StorageError as error:
             _log.warning("check %s: the journal could not be read: %s", self._config.run, error)
 

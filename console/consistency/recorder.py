@@ -153,27 +153,29 @@ class Recorder:
 
     async def read_all(self, timeout_s: float) -> int:
         """Read every key once more from its leader. Returns how many could not be read in time."""
-        left = [(part, key) for part in self._ranges for key in part.keys]
+        unread_keys = [(part, key) for part in self._ranges for key in part.keys]
         deadline = read_loop_time() + timeout_s
 
         async def read_some(client: int) -> None:
-            while left and read_loop_time() < deadline:
-                part, key = left.pop()
+            while unread_keys and read_loop_time() < deadline:
+                part, key = unread_keys.pop()
                 if not await self._read(client, part, key, is_final=True):
-                    left.insert(0, (part, key))
+                    unread_keys.insert(0, (part, key))
                     await asyncio.sleep(RETRY_S)
 
         await asyncio.gather(*map(read_some, range(CLIENTS)))
         while not (is_bank_read := await self._read_bank(0)) and read_loop_time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(RETRY_S)
-        return len(left) if is_bank_read else len(left) + 1
+        return len(unread_keys) if is_bank_read else len(unread_keys) + 1
 
     def evaluate(self) -> Analysis:
         """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
         if self._violation is None:
             for key in self._changed:
-                waiting = (op for its_key, op in self._waiting.values() if its_key is key and op.function != "read")
-                analysis = check_history([*key.operations, *waiting], key.model)
+                waiting_operations = (
+                    op for its_key, op in self._waiting.values() if its_key is key and op.function != "read"
+                )
+                analysis = check_history([*key.operations, *waiting_operations], key.model)
                 self._undecided.pop(key, None)
                 if analysis.verdict is Verdict.UNKNOWN:
                     self._undecided[key] = analysis
@@ -185,10 +187,10 @@ class Recorder:
             op for op in self._accounts.operations if op.function == "read" and op.outcome is OperationOutcome.DONE
         )
         self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
-        checked = self.outcomes[OperationOutcome.DONE]
-        plain = Analysis(Verdict.VALID) if checked else Analysis(reason="no operation was done")
+        checked_count = self.outcomes[OperationOutcome.DONE]
+        plain = Analysis(Verdict.VALID) if checked_count else Analysis(reason="no operation was done")
         worst = self._violation or next(iter(self._undecided.values()), plain)
-        return replace(worst, checked=checked, unknown=self.outcomes[OperationOutcome.UNKNOWN])
+        return replace(worst, checked=checked_count, unknown=self.outcomes[OperationOutcome.UNKNOWN])
 
     def take_tick(self) -> CheckTick:
         """Return what happened since the last call."""
@@ -197,22 +199,26 @@ class Recorder:
         self._note_gaps()
         cell_s = max(self._ticked_at - began, 1e-6) / consistency.CELLS_PER_TICK
         lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
-        waiting = [(replace(op, ended=self._ticked_at), consistency.WAITING_CELL) for _, op in self._waiting.values()]
+        waiting_operations = [
+            (replace(op, ended=self._ticked_at), consistency.WAITING_CELL) for _, op in self._waiting.values()
+        ]
         # A cell shows the worst that happened in it.
-        ordered = sorted(self._recent, key=lambda op: list(OperationOutcome).index(op.outcome))
-        for op, mark in [*waiting, *((op, _choose_mark(op)) for op in ordered)]:
+        ordered_operations = sorted(self._recent, key=lambda op: list(OperationOutcome).index(op.outcome))
+        for op, mark in [*waiting_operations, *((op, _choose_mark(op)) for op in ordered_operations)]:
             first, last = (min(max(0, int((t - began) / cell_s)), len(lanes[0]) - 1) for t in (op.began, op.ended))
             if op.ended - op.began >= cell_s:
                 lanes[int(op.client)][first : last + 1] = consistency.WAITING_CELL * (last - first) + mark
             elif mark != consistency.WAITING_CELL:  # a quick one has not waited, though it may span two cells
                 lanes[int(op.client)][last] = mark
-        served = [op.ended - op.began for op in self._recent if op.outcome is OperationOutcome.DONE or op.found]
-        sent = dict(self._client.sent)
-        tested = len(self._recent)
+        latencies = [op.ended - op.began for op in self._recent if op.outcome is OperationOutcome.DONE or op.found]
+        sent_counts = dict(self._client.sent)
+        tested_count = len(self._recent)
         self._recent = []
         self._client.sent.clear()
-        tick = CheckTick(round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent, tested)
-        return replace(tick, served=len(served), served_s=round(sum(served), 4))
+        tick = CheckTick(
+            round(began, 3), round(self._ticked_at, 3), tuple(map("".join, lanes)), sent_counts, tested_count
+        )
+        return replace(tick, served=len(latencies), served_s=round(sum(latencies), 4))
 
     def _note_gaps(self) -> None:
         if not self._is_stopping:
@@ -285,8 +291,8 @@ class Recorder:
             key.seen = number
         key.unknown += result.outcome is OperationOutcome.UNKNOWN
         part.is_unreachable = bool(result.error)
-        found = tuple(map(_decode, result.found))
-        self._end(key, replace(operation, outcome=result.outcome, node=result.store, found=found))
+        found_values = tuple(map(_decode, result.found))
+        self._end(key, replace(operation, outcome=result.outcome, node=result.store, found=found_values))
 
     async def _read_bank(self, client: int) -> bool:
         """Return False if there is a bank, and it could not be read."""

@@ -82,12 +82,12 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     Raises OutOfBudgetError.
     """
     effects = [(operation, *find_effect(operation)) for operation in operations]
-    seen = {saw for _, saw, _ in effects}
+    seen_values = {saw for _, saw, _ in effects}
     # An unknown write whose value nobody saw explains nothing, so it may as well never have happened.
     unknown = [
         each
         for each, _, left in effects
-        if each.outcome is OperationOutcome.UNKNOWN and left is not NO_VALUE and left in seen
+        if each.outcome is OperationOutcome.UNKNOWN and left is not NO_VALUE and left in seen_values
     ]
     certain = [each for each, saw, left in effects if each.outcome is not OperationOutcome.UNKNOWN and saw is not left]
     certain.sort(key=attrgetter("ended"))
@@ -106,22 +106,22 @@ def _cut_down(
 ) -> list[Operation]:
     """Return the operations that contradict each other whether or not the other writes took effect in their time."""
     certain = [each for each in certain if each.began <= certain[stuck].ended]
-    needed = list(range(len(certain)))
+    needed_indexes = list(range(len(certain)))
     size = len(certain)
     # Chunks of halving size are left out for as long as the rest still has no order, as in delta debugging.
     try:
         while size > 1:
             size = (size + 1) // 2
             start = 0
-            while start < len(needed):
-                rest = needed[:start] + needed[start + size :]
-                if _Search(certain, unknown, can_repeat, budget, set(rest)).count_placed() < len(certain):
-                    needed = rest
+            while start < len(needed_indexes):
+                remaining_indexes = needed_indexes[:start] + needed_indexes[start + size :]
+                if _Search(certain, unknown, can_repeat, budget, set(remaining_indexes)).count_placed() < len(certain):
+                    needed_indexes = remaining_indexes
                 else:
                     start += size
     except OutOfBudgetError:
         pass  # the violation is proven; only its evidence stays longer than it has to be
-    evidence = [certain[index] for index in needed[-MAX_EVIDENCE:]]
+    evidence = [certain[index] for index in needed_indexes[-MAX_EVIDENCE:]]
     return sorted(evidence, key=lambda each: (find_effect(each).saw is NO_VALUE, -each.began))
 
 
@@ -157,20 +157,22 @@ class _Search:
 
     def count_placed(self) -> int:
         """Return how many operations, by their end, the best order explains."""
-        visited: dict[tuple[int, int, Any], tuple[int, ...]] = {}  # each `used` with which a position was reached
+        visited_positions: dict[
+            tuple[int, int, Any], tuple[int, ...]
+        ] = {}  # each `used` with which a position was reached
         stack = [self._place_reads(0, 0, None, 0, False)]
         furthest = 0
         while stack and furthest < len(self._certain):
             state = stack.pop()
             furthest = max(furthest, state.first)
             position = (state.first, state.placed, state.value)
-            earlier = visited.get(position, ())
-            self._budget.spend(1 + len(earlier))
+            earlier_visits = visited_positions.get(position, ())
+            self._budget.spend(1 + len(earlier_visits))
             # An earlier visit that had used only some of these unknown writes could do all that this one can.
-            is_covered = any(used & state.used == used for used in earlier)
+            is_covered = any(used & state.used == used for used in earlier_visits)
             if furthest < len(self._certain) and not is_covered:
                 self._budget.spend(STEPS_PER_STATE + (state.used.bit_length() + state.placed.bit_length()) // 64)
-                visited[position] = (*earlier, state.used)
+                visited_positions[position] = (*earlier_visits, state.used)
                 stack += reversed(list(self._list_next_states(state)))
         return furthest
 
@@ -180,14 +182,14 @@ class _Search:
         if first not in self._needed:
             yield self._place_reads(first, placed | 1, value, used, False)
         # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
-        fitting = (value,) if is_unseen else (value, NO_VALUE)
+        fitting_values = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open[first]:
             saw, left = self._effects[index]
-            if left is not NO_VALUE and saw in fitting and not state.has_placed(index):
+            if left is not NO_VALUE and saw in fitting_values and not state.has_placed(index):
                 yield self._place_reads(first, placed | 1 << (index - first), left, used, False)
         for (saw, left), writes in self._unknown.items():
             self._budget.spend(1)
-            if saw in fitting and left != value:
+            if saw in fitting_values and left != value:
                 self._budget.spend(len(writes) // 4)
                 oldest = next((write for write in writes if not used & write.bit), None)
                 if oldest is not None and oldest.began <= self._certain[first].ended:

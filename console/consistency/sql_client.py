@@ -164,9 +164,9 @@ class SqlClient:
 
         async def write(connection: Any) -> None:
             rows = await _ask(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
-            found = rows[0][0] if rows else None
-            if found != expected:
-                raise _DeclinedError(found)
+            first_value = rows[0][0] if rows else None
+            if first_value != expected:
+                raise _DeclinedError(first_value)
             await self._write(connection, key, value)
 
         return await self._run(write, commits=True)

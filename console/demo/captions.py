@@ -55,15 +55,18 @@ OBSERVER_BY_LANE = {"docker": "the engine", "probe": "a probe", "workload": "the
 def describe_detection(timer: Timer) -> str:
     """Describe how soon the console saw the fault, and whether PD has noticed it."""
     detected_s = (timer.detected or timer.zero) - timer.zero
-    seen = f"The console saw the fault {f'after {detected_s:.1f} s' if round(detected_s, 1) else 'at once'}"
+    detection_text = f"The console saw the fault {f'after {detected_s:.1f} s' if round(detected_s, 1) else 'at once'}"
     control_plane = "PD, the cluster's own control plane,"
     if timer.pd_noticed is None and not timer.pd_sees:
-        return f"{seen}, and {control_plane} cannot see it."
+        return f"{detection_text}, and {control_plane} cannot see it."
     if timer.pd_noticed is None:
-        return f"{seen}, and {control_plane} {'has not noticed yet' if timer.ended is None else 'did not notice'}."
+        return (
+            f"{detection_text}, "
+            f"and {control_plane} {'has not noticed yet' if timer.ended is None else 'did not notice'}."
+        )
     if timer.pd_noticed == timer.detected:
         return f"{control_plane} was the first to notice the fault, after {timer.pd_noticed - timer.zero:.1f} s."
-    return f"{seen}, and {control_plane} noticed it after {timer.pd_noticed - timer.zero:.1f} s."
+    return f"{detection_text}, and {control_plane} noticed it after {timer.pd_noticed - timer.zero:.1f} s."
 
 
 def describe_explanations(explanations: list[str]) -> str:

@@ -79,10 +79,12 @@ class ChaosDemo:
         if self._simulated:
             play = self._options
             script = self._script
-            played = await asyncio.to_thread(play_demo, script, self._seed, target=play.target, detect_s=play.detect_s)
-            for _, chapter, line in played.lines:
+            played_demo = await asyncio.to_thread(
+                play_demo, script, self._seed, target=play.target, detect_s=play.detect_s
+            )
+            for _, chapter, line in played_demo.lines:
                 play.print_line(chapter, line)
-            return _check_run(played.code, await store_simulated_demo(played, script, get_state_dir()))
+            return _check_run(played_demo.code, await store_simulated_demo(played_demo, script, get_state_dir()))
         settings = load_settings()
         settings.safety.limit = max(settings.safety.limit, self._script.blast_radius)
         options = Options(project=self._project, simulate=False, own=True, settings=settings)

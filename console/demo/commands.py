@@ -243,19 +243,19 @@ def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    played = _play_without_waiting(script, target, timeout, given)
+    played_demo = _play_without_waiting(script, target, timeout, given)
     click.echo("SIMULATED cluster, played without waiting")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("the rules diagnose here; the model is asked on the screen, and on a lab", err=True)
     lines = _LinePrinter()
-    for _, chapter, line in played.lines:
+    for _, chapter, line in played_demo.lines:
         lines.print_line(chapter, line)
-    _print_card(played.session.view())
+    _print_card(played_demo.session.view())
     try:
-        run_async(store_simulated_demo(played, script, get_state_dir()))
+        run_async(store_simulated_demo(played_demo, script, get_state_dir()))
     except (StorageError, OSError) as error:
         _report_unsaved(error)
-    return played.code
+    return played_demo.code
 
 
 async def _play_in_lines(options: Any, script: Script, way: Any) -> int:
@@ -353,10 +353,10 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
-    played = _play_without_waiting(script, target, timeout, given)
-    if played.code != ExitCode.OK:
-        raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played)}", played.code)
-    write_tape(path, lambda progress: record_demo(path, script, played, form, progress))
+    played_demo = _play_without_waiting(script, target, timeout, given)
+    if played_demo.code != ExitCode.OK:
+        raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played_demo)}", played_demo.code)
+    write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))
     return ExitCode.OK
 
 

@@ -104,9 +104,9 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
 def _evaluate_criteria(
     ended: DemoEnd, samples: Sequence[Sample], detection_s: float | None, recovery_s: float | None
 ) -> tuple[CriterionVerdict, ...]:
-    measured = RunMeasures(samples, detection_s, recovery_s, incidents=0, affected=0)
-    wanted = (f"detection < {ended.detect_s:g} s", RECOVERY_CRITERION)
-    return tuple(parse_criterion(text).evaluate(measured) for text in wanted)
+    run_measures = RunMeasures(samples, detection_s, recovery_s, incidents=0, affected=0)
+    wanted_criteria = (f"detection < {ended.detect_s:g} s", RECOVERY_CRITERION)
+    return tuple(parse_criterion(text).evaluate(run_measures) for text in wanted_criteria)
 
 
 async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
@@ -117,8 +117,10 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     reverts = ended.reverts
     view = session.view()
     zero = timer.zero if timer is not None else 0.0
-    seen = tuple((lane, at - zero) for lane, at in timer.lanes if at is not None) if timer is not None else ()
-    detection_s = min((after for _, after in seen), default=None)
+    detection_times = (
+        tuple((lane, at - zero) for lane, at in timer.lanes if at is not None) if timer is not None else ()
+    )
+    detection_s = min((after for _, after in detection_times), default=None)
     recovery_s = (
         None
         if timer is None or timer.recovered is None or timer.reverted is None
@@ -131,7 +133,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
     record = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
-    failing = {component for incident in recent for component in incident.components}
+    failing_components = {component for incident in recent for component in incident.components}
     outage_s, outage = summarize_outage(samples)
     run = Run(
         id=create_run_id(demo.began_wall),
@@ -161,10 +163,10 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         verdicts=verdicts,
         marks=_build_marks(demo, timer),
         intended=tuple(sorted({c for r in reverts for c in r.component.split(",")})),
-        deviated=tuple(sorted(failing)) if timer is not None else (),
+        deviated=tuple(sorted(failing_components)) if timer is not None else (),
         unexpected=(*ended.deviations, *ended.skipped, *describe_outage(samples)),
         detection_s=detection_s,
-        seen=seen,
+        seen=detection_times,
         explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",
         advice=tuple(advise_on_outage(samples)),
         recovery_s=recovery_s,

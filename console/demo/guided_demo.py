@@ -96,9 +96,9 @@ class GuidedDemo:
 
     def summarize_end(self, code: int) -> DemoEnd:
         """Return how the demo ended, to be stored with its run. To quit once all has recovered is no failure."""
-        left = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
-        is_shown = left == [ChapterAct.REPORT] or (
-            left == [ChapterAct.REVERT, ChapterAct.REPORT] and self._is_recovered
+        remaining_acts = [chapter.does for chapter in self._script.chapter[self._stage.number :]]
+        is_shown = remaining_acts == [ChapterAct.REPORT] or (
+            remaining_acts == [ChapterAct.REVERT, ChapterAct.REPORT] and self._is_recovered
         )
         if code == ExitCode.INTERRUPTED and is_shown and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
             code = ExitCode.OK
@@ -151,9 +151,9 @@ class GuidedDemo:
             part = self._script.chapter[self._stage.number]
             try:
                 self._open_chapter(part)
-                ended = await acts[part.does](part)
-                if ended is not None:
-                    return ended
+                exit_code = await acts[part.does](part)
+                if exit_code is not None:
+                    return exit_code
                 self._stage.number += 1
             except WentBackError:
                 await self._go_back()
@@ -187,18 +187,18 @@ class GuidedDemo:
         The presenter can have the stopped containers started; an automatic demo starts nothing that somebody may have
         stopped on purpose. Returns whether the cluster may still become healthy.
         """
-        stopped = await list_stopped_instances(self._session)
-        names = ", ".join(c.service for c in stopped)
-        if not stopped:
+        stopped_instances = await list_stopped_instances(self._session)
+        names = ", ".join(c.service for c in stopped_instances)
+        if not stopped_instances:
             self._stage.show_caption(f"The cluster is not healthy yet: {self._describe_unhealthy()}.")
         elif self._options.auto:
-            command = shlex.join(["docker", "start", *(c.name for c in stopped)])
+            command = shlex.join(["docker", "start", *(c.name for c in stopped_instances)])
             self._stage.print_line(f"{names} does not run; with Docker, `{command}` starts it")
             return False
         else:
             self._stage.show_caption(f"The cluster is not whole: {names} does not run; space starts it.")
             await self._stage.wait_for_presenter(part, next_step=f"starts {names}")
-            await start_instances(self._session, stopped)
+            await start_instances(self._session, stopped_instances)
         return True
 
     def _is_healthy(self) -> bool:
@@ -310,9 +310,9 @@ class GuidedDemo:
             at = dict(timer.lanes).get(lane) if timer else None
             after = "not detected yet" if at is None or timer is None else f"{at - timer.zero:.1f} s"
             self._stage.print_line(f"{name_vantage(lane, self._session.view().cluster):>9}  {after}")
-        missed = f"nothing was detected within {deadline:.0f} s"
-        if not self._list_detected_lanes() and missed not in self.deviations:
-            self._note_deviation(missed)
+        message = f"nothing was detected within {deadline:.0f} s"
+        if not self._list_detected_lanes() and message not in self.deviations:
+            self._note_deviation(message)
         async with run_meanwhile("what PD says", self._wait_for_pd(part)):
             await self._stage.wait_for_presenter(part)
 

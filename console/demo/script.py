@@ -172,8 +172,12 @@ def _find_mistake(part: ScriptChapter) -> str | None:
     if not 0 <= part.read_s <= MAX_READ_S:
         return f"read_s is {part.read_s:g}; it is 0 to {MAX_READ_S:g} seconds"
     if part.does is not ChapterAct.INJECT:
-        given = [name for name in ("kind", "target", "params", "refused") if getattr(part, name)]
-        return f"{given[0]} needs a chapter that injects; this one does {part.does.value!r}" if given else None
+        given_fields = [name for name in ("kind", "target", "params", "refused") if getattr(part, name)]
+        return (
+            f"{given_fields[0]} needs a chapter that injects; this one does {part.does.value!r}"
+            if given_fields
+            else None
+        )
     if not (part.kind and part.target):
         return "it injects, so it needs a kind and a target"
     faults = FAULTS | {game_master.GAME_MASTER: game_master.GAME_MASTER_SPEC}

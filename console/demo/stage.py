@@ -95,7 +95,7 @@ class DemoStage:
     def _build_chapter(self) -> Chapter:
         parts = self._script.chapter
         part = parts[self.number]
-        following = self._next_step or (parts[self.number + 1].shown_title if self.number + 1 < len(parts) else "")
+        next_title = self._next_step or (parts[self.number + 1].shown_title if self.number + 1 < len(parts) else "")
         return Chapter(
             number=self.number + 1,
             total=len(parts),
@@ -103,7 +103,7 @@ class DemoStage:
             caption=self._caption,
             waiting=self._waiting,
             notes=part.notes,
-            following=following,
+            following=next_title,
             until=self._until,
             focus=DEFAULTS_BY_ACT[part.does].focus,
         )
@@ -137,8 +137,8 @@ class DemoStage:
         self._skip = False
 
         def is_over() -> bool:
-            skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
-            return self._aborted or self._going_back or skipped or condition()
+            is_skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
+            return self._aborted or self._going_back or is_skipped or condition()
 
         if skips and not self._options.auto and not condition():
             self._until = began + seconds

@@ -30,10 +30,10 @@ class TutorialStep:
 
     def find_hint(self, view: View) -> str:
         """Return how to undo a wrong fault, or an empty text."""
-        others = sorted(_list_injected_kinds(view) - {self.kind}) if self.kind else []
-        if not others:
+        other_kinds = sorted(_list_injected_kinds(view) - {self.kind}) if self.kind else []
+        if not other_kinds:
             return ""
-        return f"{others[0]} is injected, but {self.kind} is asked for: x reverts it, then try again. "
+        return f"{other_kinds[0]} is injected, but {self.kind} is asked for: x reverts it, then try again. "
 
 
 def _list_injected_kinds(view: View) -> set[str]:

@@ -107,9 +107,9 @@ class Cause:
         first: dict[object, Episode] = {}
         for episode in kept:
             key = (episode.finding.key, episode.is_own) if episode.end < merged_until else episode
-            earlier = first.setdefault(key, episode)
-            if earlier is not episode:
-                earlier.finding = _merge_episode(earlier.finding, episode)
+            earlier_episode = first.setdefault(key, episode)
+            if earlier_episode is not episode:
+                earlier_episode.finding = _merge_episode(earlier_episode.finding, episode)
         for episode in first.values():
             self.add_episode(episode)
 
@@ -123,10 +123,10 @@ class Cause:
             return self.root.finding.onset
         is_logged = self.root.row.signal is Signal.CLIENT  # a client complains long after it has stalled
         strong = [episode for episode in self.episodes if episode.finding.alone]
-        dating = [self.root, *(episode for episode in strong if is_logged or not episode.is_rest)]
-        first = min(e.finding.onset for e in dating if e.is_own)
+        dating_episodes = [self.root, *(episode for episode in strong if is_logged or not episode.is_rest)]
+        first = min(e.finding.onset for e in dating_episodes if e.is_own)
         # A leader without a majority answers reads until its lease ends, so their stall may begin long after its cause.
-        exact_ones = [e for e in dating if e.row.timing.is_exact and e.row.signal is not Signal.READS]
+        exact_ones = [e for e in dating_episodes if e.row.timing.is_exact and e.row.signal is not Signal.READS]
         exact = min((e.finding.onset for e in exact_ones), default=math.inf)
         return exact if exact - first <= SHORT_S else first
 
@@ -136,8 +136,11 @@ class Cause:
 
     def is_between_turns(self, t: float) -> bool:
         """Return whether it has come and gone, and may come again in a moment."""
-        own = self.own if t - self.until < LOOP_GAP_S else []
-        return any(a.is_short and sum(b.finding.key == a.finding.key for b in own) > 1 for a in own[-MAX_TURNS:])
+        own_episodes = self.own if t - self.until < LOOP_GAP_S else []
+        return any(
+            a.is_short and sum(b.finding.key == a.finding.key for b in own_episodes) > 1
+            for a in own_episodes[-MAX_TURNS:]
+        )
 
     def find_recovery(self, t: float) -> float | None:
         """Return when component and clients had recovered; None until that is certain.
@@ -153,17 +156,17 @@ class Cause:
         """Return whether its findings are enough for an incident: what one vantage point sees for a second or two may
         come from the host itself."""
         strong = (e for e in self.episodes if e.finding.alone and (e is self.root or not e.is_rest))
-        lasted = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
-        is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in lasted)
-        return is_firm or len({e.finding.vantage for e, seconds in lasted if seconds >= MIN_CONFIRMED_S}) > 1
+        durations = [(e, min(e.end, t) - e.finding.seen) for e in strong if not e.is_aftermath]
+        is_firm = any(e.is_own and max(seconds, 0.0) >= e.row.timing.needs_s for e, seconds in durations)
+        return is_firm or len({e.finding.vantage for e, seconds in durations if seconds >= MIN_CONFIRMED_S}) > 1
 
     def build_incident(self, identity: Identity, t: float) -> Incident:
         """Return the incident as it is now, with one finding for each symptom."""
         findings: dict[object, Finding] = {}
         for episode in sorted(self.episodes, key=lambda e: e.finding.onset):
             finding = episode.finding
-            if (earlier := findings.get(finding.key)) is not None:
-                finding = _merge_episode(earlier, episode)
+            if (earlier_finding := findings.get(finding.key)) is not None:
+                finding = _merge_episode(earlier_finding, episode)
             elif episode is not self.root:
                 finding = replace(finding, is_aftermath=episode.is_aftermath, is_left_over=episode.is_rest)
             findings[finding.key] = finding
@@ -183,17 +186,17 @@ class Cause:
 
 def _merge_episode(earlier: Finding, episode: Episode) -> Finding:
     """Return one finding for both: it began as the earlier one, and has the end and the figures of the later one."""
-    later = episode.finding
+    later_finding = episode.finding
     if earlier.is_left_over and not episode.is_rest and not episode.is_aftermath:
-        return later
+        return later_finding
     came_again = not episode.is_rest and not episode.is_aftermath
     return replace(
-        later,
+        later_finding,
         onset=earlier.onset,
         seen=earlier.seen,
-        alone=earlier.alone or later.alone,
-        times=earlier.times + later.times if came_again else earlier.times,
-        again=(later.again or later.seen) if came_again else earlier.again,
+        alone=earlier.alone or later_finding.alone,
+        times=earlier.times + later_finding.times if came_again else earlier.times,
+        again=(later_finding.again or later_finding.seen) if came_again else earlier.again,
         is_aftermath=earlier.is_aftermath,
         is_left_over=earlier.is_left_over,
     )

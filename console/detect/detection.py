@@ -72,20 +72,22 @@ def _reduce_event(obs: Observation) -> Observation | None:
         return None
     actor = data.get("Actor")
     attributes = actor.get("Attributes") if isinstance(actor, Mapping) else None
-    kept = {k: v for k, v in attributes.items() if k in _KEPT_ATTRIBUTES} if isinstance(attributes, Mapping) else {}
-    reduced = {"Type": "container", "Action": data["Action"], "Actor": {"Attributes": kept}}
-    return Observation(obs.t, obs.src, obs.kind, reduced)
+    kept_attributes = (
+        {k: v for k, v in attributes.items() if k in _KEPT_ATTRIBUTES} if isinstance(attributes, Mapping) else {}
+    )
+    reduced_event = {"Type": "container", "Action": data["Action"], "Actor": {"Attributes": kept_attributes}}
+    return Observation(obs.t, obs.src, obs.kind, reduced_event)
 
 
 def _reduce_row(row: Mapping[str, Any]) -> dict[str, Any]:
     state = str(row.get("state", "unknown"))
-    kept = {k: row[k] for k in _KEPT_FIELDS if k in row}
+    kept_fields = {k: row[k] for k in _KEPT_FIELDS if k in row}
     addresses = row.get("addresses")
     if isinstance(addresses, list):
         # Addresses tell which store of PD it is. An IP address of its own ends with its network, and would show a cut.
         is_on_host = row.get("networks") == ["host"]
-        kept["addresses"] = [a for a in addresses if is_on_host or not is_ip_address(get_host(str(a)))]
-    return {**kept, "state": "running" if state in _RUNNING_STATES else state}
+        kept_fields["addresses"] = [a for a in addresses if is_on_host or not is_ip_address(get_host(str(a)))]
+    return {**kept_fields, "state": "running" if state in _RUNNING_STATES else state}
 
 
 class Detection:
@@ -132,18 +134,18 @@ class Detection:
             self._longest_pause = max(self._longest_pause, obs.t - self._last_observation_t)
         self._last_observation_t = obs.t
         self._count = self._count + 1
-        seen = reduce_to_data_plane(obs) if self.blind else obs
-        if seen is None:
+        visible_obs = reduce_to_data_plane(obs) if self.blind else obs
+        if visible_obs is None:
             return self._run_detectors() if obs.t - self._last_run_t >= self._choose_interval() else False
         if not self.cluster.sparse and 0 < self.cluster.t < obs.t - MAX_PAUSE_S:
             # A gap in all sources means that the console was stalled, so the next answers are late.
             gap = {"lag_ms": (obs.t - self.cluster.t) * 1000}
             self._fold_observation(Observation(obs.t, CONSOLE, "tick", gap))
         # Detectors have to see each answer of a probe before the next one replaces it.
-        changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
+        has_changed = (obs.src, obs.kind) in self._answered and self._run_detectors()
         if obs.kind in PROBE_KINDS:
             self._answered.add((obs.src, obs.kind))
-        self._fold_observation(seen)
+        self._fold_observation(visible_obs)
         if obs.kind == FORGOTTEN_KIND and isinstance(obs.data, str):
             self._ledger.clear_component(obs.data)
         if obs.kind in ("event", CRASH_LOG_KIND):  # a death is evaluated at once in a cluster of any size
@@ -151,30 +153,30 @@ class Detection:
         self._has_news = self._has_news or is_urgent(obs)
         self._has_store_news = self._has_store_news or _is_store_news(obs)
         if obs.t - self._last_run_t < self._choose_interval():
-            return changed
-        return self._run_detectors() or changed
+            return has_changed
+        return self._run_detectors() or has_changed
 
     def _choose_interval(self) -> float:
         """Return the minimum time between two runs: short after urgent observations, long while all is well."""
         if not self._has_news:
             return TICK_S if self._ledger.active else CALM_TICK_S
-        many = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED
-        return min(TICK_S, max(0.0, many * DELAY_PER_PROCESS_S))
+        excess_count = len(self.cluster.stores) + len(self.cluster.members) - MAX_UNTHROTTLED
+        return min(TICK_S, max(0.0, excess_count * DELAY_PER_PROCESS_S))
 
     def advance(self, t: float) -> bool:
         """Let time pass to `t` without observations, in steps of one tick while findings may still change."""
-        changed = False
-        settled = self._last_observation_t + MAX_DETECTOR_WAIT_S
+        has_changed = False
+        settled_at = self._last_observation_t + MAX_DETECTOR_WAIT_S
         while t - self.cluster.t > TICK_S:
-            late = (
+            lag = (
                 {"lag_ms": (self.cluster.t - self._last_observation_t) * 1000}
                 if self._is_record_paused(self.cluster.t)
                 else {}
             )
             step = self.cluster.t + TICK_S
-            self._fold_observation(Observation(step if step < settled else t, CONSOLE, "tick", late))
-            changed |= self._run_detectors()
-        return changed
+            self._fold_observation(Observation(step if step < settled_at else t, CONSOLE, "tick", lag))
+            has_changed |= self._run_detectors()
+        return has_changed
 
     def _fold_observation(self, obs: Observation) -> None:
         try:
@@ -187,15 +189,15 @@ class Detection:
     def _remove_detector(self, detector: Detector, error: Exception) -> None:
         """Remove a failed detector, and clear its findings, because no other detector would."""
         self._detectors.remove(detector)
-        others = {symptom for d in self._detectors for symptom in d.raises}
-        self._ledger.clear_all(set(detector.raises) - others)
+        other_symptoms = {symptom for d in self._detectors for symptom in d.raises}
+        self._ledger.clear_all(set(detector.raises) - other_symptoms)
         self._report_failure(type(detector).__name__, self.cluster.t, error)
 
     def _report_failure(self, name: str, t: float, error: Exception) -> None:
         """Report the failure as a lost source, so that screen, timeline and diagnosis show it."""
         self.failed_parts.add(name)
-        why = f"it failed and was disabled ({type(error).__name__}: {str(error)[:200]})"
-        self.cluster = fold(self.cluster, Observation(t, CONSOLE, f"source/{name}", {"ok": False, "error": why}))
+        reason = f"it failed and was disabled ({type(error).__name__}: {str(error)[:200]})"
+        self.cluster = fold(self.cluster, Observation(t, CONSOLE, f"source/{name}", {"ok": False, "error": reason}))
 
     def _is_record_paused(self, t: float) -> bool:
         """Return whether the record holds nothing for much longer than its usual pauses."""

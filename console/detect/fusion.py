@@ -115,18 +115,18 @@ class Fusion:
                 by_component[component].append(cause)
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
-            ruling, found = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
-            if found is None and _can_found(episode):
-                ruling = MatchRule.OWN
-                found = Cause(episode)
-                self._causes.append(found)
+            matched_rule, new_cause = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
+            if new_cause is None and _can_found(episode):
+                matched_rule = MatchRule.OWN
+                new_cause = Cause(episode)
+                self._causes.append(new_cause)
             episode.cause = None
-            episode.is_own = ruling is MatchRule.OWN
-            episode.is_aftermath = ruling is MatchRule.AFTERMATH
-            if found is not None:
-                if episode.is_own and name is not None and name not in found.components:
-                    by_component[name].append(found)
-                found.add_episode(episode)
+            episode.is_own = matched_rule is MatchRule.OWN
+            episode.is_aftermath = matched_rule is MatchRule.AFTERMATH
+            if new_cause is not None:
+                if episode.is_own and name is not None and name not in new_cause.components:
+                    by_component[name].append(new_cause)
+                new_cause.add_episode(episode)
 
     def _pass_on_identities(self, before: list[Cause], t: float) -> bool:
         """Give each identity to the cause that now holds its root. Return whether two incidents have become one."""
@@ -158,8 +158,8 @@ class Fusion:
             self._cut_episodes(cause, successors[cause], t)
             identity.sure = identity.sure or cause.is_certain(t)
             if identity.ended is None or cause.find_end() > identity.ended:
-                ended = min(cause.find_recovery(t) or math.inf, successors[cause])
-                identity.ended = None if ended == math.inf else ended
+                ended_at = min(cause.find_recovery(t) or math.inf, successors[cause])
+                identity.ended = None if ended_at == math.inf else ended_at
             if cause.is_stated and not identity.restarted_before and cause.root.finding.fault in ORDERLY_ENDS:
                 identity.restarted_before = self._find_restarts_before(identity.id, cause, role)
             incident = cause.build_incident(identity, t)
@@ -184,12 +184,14 @@ class Fusion:
         for episode in cause.episodes:
             finding = episode.finding
             if finding.onset < end < min(episode.end, t):
-                rest = Episode(replace(finding, onset=end, seen=max(end, finding.seen)), episode.role, is_rest=True)
+                remainder = Episode(
+                    replace(finding, onset=end, seen=max(end, finding.seen)), episode.role, is_rest=True
+                )
                 episode.finding = replace(finding, cleared=end)
                 self._has_news = True
-                self._recent.append(rest)
+                self._recent.append(remainder)
                 if finding.active:
-                    self._active[finding.key] = rest
+                    self._active[finding.key] = remainder
 
     def _find_restarts_before(self, own_id: str, cause: Cause, role: RoleOf) -> tuple[str, ...]:
         """Return the components of the rolling restart that this stop continues.
@@ -198,14 +200,18 @@ class Fusion:
         had come back.
         """
         onset = cause.root.finding.onset
-        earlier = (i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset)
-        last = next(earlier, None)
+        earlier_incidents = (
+            i for i in reversed(self._incidents.values()) if i.id != own_id and i.sure and i.began < onset
+        )
+        last = next(earlier_incidents, None)
         if last is None or last.cause_ended is None or not 0 <= onset - last.cause_ended <= ROLLING_PAUSE_S:
             return ()
-        restarted = (*last.restarted_before, *last.components)
+        restarted_components = (*last.restarted_before, *last.components)
         is_orderly = bool(last.facts) and all(f.fault in ORDERLY_ENDS for f in last.facts)
-        is_next = cause.components.isdisjoint(restarted) and all(role(c) is cause.root.role for c in restarted)
-        return restarted if is_orderly and is_next else ()
+        is_next = cause.components.isdisjoint(restarted_components) and all(
+            role(c) is cause.root.role for c in restarted_components
+        )
+        return restarted_components if is_orderly and is_next else ()
 
     def _retire_old(self, t: float) -> None:
         """Leave old episodes where they are, and forget the causes that nothing can join any more."""

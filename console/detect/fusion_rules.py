@@ -44,11 +44,13 @@ def join_announced_death(episode: Episode, cause: Cause, _t: float) -> MatchRule
     finding = episode.finding
     if finding.symptom not in _DEATH_SYMPTOMS:
         return None
-    announcing = [Symptom.STOPPING, *_DEATH_SYMPTOMS]
+    announcing_symptoms = [Symptom.STOPPING, *_DEATH_SYMPTOMS]
     if finding.fault is FaultWord.MEMORY:
-        announcing.append(Symptom.MEMORY_LIMITED)
-    earlier = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
-    is_announced = any(e.finding.symptom in announcing and e.finding.key != finding.key for e in earlier)
+        announcing_symptoms.append(Symptom.MEMORY_LIMITED)
+    earlier_episodes = (e for e in cause.own if e.finding.component == finding.component and e.end >= finding.onset)
+    is_announced = any(
+        e.finding.symptom in announcing_symptoms and e.finding.key != finding.key for e in earlier_episodes
+    )
     return MatchRule.OWN if is_announced else None
 
 
@@ -163,7 +165,7 @@ FUSION_RULES: tuple[Callable[[Episode, Cause, float], MatchRule | None], ...] = 
 
 def evaluate_episode(episode: Episode, cause: Cause, t: float) -> MatchRule:
     """Return how an episode belongs to a cause at time `t`."""
-    return next((ruling for rule in FUSION_RULES if (ruling := rule(episode, cause, t))), MatchRule.SPLIT)
+    return next((matched_rule for rule in FUSION_RULES if (matched_rule := rule(episode, cause, t))), MatchRule.SPLIT)
 
 
 def _list_strong(cause: Cause) -> list[Episode]:

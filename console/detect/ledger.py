@@ -109,15 +109,22 @@ class Ledger:
             return
         alone = alone and row.strength is not EvidenceStrength.HINT and (doubt is None or is_extreme)
         key = signal.vantage, symptom, component
-        known = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
-        has_grown_strong = alone and not known.alone
-        is_news = key not in self.active or has_grown_strong or (other, fault) != (known.other, known.fault)
+        known_finding = self.active.get(key) or Finding(*key, min(onset, self._t), self._t, "", alone=False)
+        has_grown_strong = alone and not known_finding.alone
+        is_news = (
+            key not in self.active or has_grown_strong or (other, fault) != (known_finding.other, known_finding.fault)
+        )
         if has_grown_strong:  # what was weak for more than a moment may have been noise
-            seen = known.seen if self._t - known.seen <= MOMENT_S else self._t
-            known = replace(known, onset=max(known.onset, min(onset, self._t)), seen=seen)
-        if is_news or (value != known.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
+            seen_at = known_finding.seen if self._t - known_finding.seen <= MOMENT_S else self._t
+            known_finding = replace(known_finding, onset=max(known_finding.onset, min(onset, self._t)), seen=seen_at)
+        if is_news or (value != known_finding.value and self._t - self._updated_at[key] >= FIGURE_PERIOD_S):
             finding = replace(
-                known, alone=alone or known.alone, value=value, baseline=baseline, other=other, fault=fault
+                known_finding,
+                alone=alone or known_finding.alone,
+                value=value,
+                baseline=baseline,
+                other=other,
+                fault=fault,
             )
             self.active[key] = self._note_change(finding)
             self._updated_at[key] = self._t
@@ -157,9 +164,9 @@ class Ledger:
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""
-        changed = self._changed
+        has_changed = self._changed
         self._changed = []
-        return changed
+        return has_changed
 
     def _end_finding(self, finding: Finding, t: float) -> None:
         """End a finding. A figure that rose becomes its highest one: the last is that of the way back."""

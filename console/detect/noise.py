@@ -116,11 +116,11 @@ class Noise:
 
     @cached_property
     def _is_pd_answering(self) -> bool:
-        served = any(
+        is_served = any(
             self._cluster.get_probe(m.name, "stores").reach.answered and m.error_code is None
             for m in self._cluster.members.values()
         )
-        return served and (not self._cluster.sparse or is_pd_leader_known(self._cluster))
+        return is_served and (not self._cluster.sparse or is_pd_leader_known(self._cluster))
 
 
 def list_published_probes(cluster: Cluster) -> Iterator[tuple[str, Probe]]:

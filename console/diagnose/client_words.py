@@ -49,13 +49,13 @@ def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:
 
 
 def _describe_read_stall(reads: ReadStats, *, is_open: bool) -> str:
-    where = f"in {reads.most_stalled} of {pluralize(reads.regions, 'sampled region')}"
+    scope = f"in {reads.most_stalled} of {pluralize(reads.regions, 'sampled region')}"
     if is_open and reads.stall.present_s:
-        return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {where}."
+        return f"{_OWN_READS} have been stalled for {_format_present_stall(reads.stall)}, {scope}."
     if reads.stall.longest_s - reads.first_return_s > MIN_STALL_S:
-        where += f" (all of them for {format_duration(reads.first_return_s)})"
-    again = ", and are served again" if is_open else ""
-    return f"{_OWN_READS} stalled for {_format_stall(reads.stall)}, {where}{again}."
+        scope += f" (all of them for {format_duration(reads.first_return_s)})"
+    recovery_text = ", and are served again" if is_open else ""
+    return f"{_OWN_READS} stalled for {_format_stall(reads.stall)}, {scope}{recovery_text}."
 
 
 def _describe_served_reads(waits: Waits, *, is_open: bool) -> str:
@@ -81,25 +81,25 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
-    who = "The check's clients" if load.counted_by == "check" else "Clients"
+    subject = "The check's clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
         if not load.baseline_ops:
-            return f"{who} get nothing done."
-        return f"{who} have been stalled for {_format_present_stall(load.stall)}."
+            return f"{subject} get nothing done."
+        return f"{subject} have been stalled for {_format_present_stall(load.stall)}."
     if not load.baseline_ops:
-        return f"{who} get {latest} ops/s." if is_open else ""
+        return f"{subject} get {latest} ops/s." if is_open else ""
     if load.stall.has_happened or load.lowest < MIN_NORMAL_SHARE * load.baseline_ops:
-        return f"{who} {_describe_loss(load, load.baseline_ops, is_open=is_open)}."
+        return f"{subject} {_describe_loss(load, load.baseline_ops, is_open=is_open)}."
     waits = load.waits
     if is_open and waits.is_slow(waits.latest_ms):
         delay = f"{format_figure(waits.latest_ms)} ms (normally {format_figure(waits.baseline_ms)} ms)"
-        return f"{who} get {latest} ops/s, but an operation takes {delay}."
+        return f"{subject} get {latest} ops/s, but an operation takes {delay}."
     if waits.is_slow(waits.worst_ms):
-        return f"{who} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
+        return f"{subject} were slowed: an operation took up to {format_figure(waits.worst_ms)} ms, at the usual rate."
     if load.intervals < RECENT_INTERVALS:
         return ""
-    return f"{who} keep their speed, at {latest} ops/s." if is_open else f"{who} kept their speed."
+    return f"{subject} keep their speed, at {latest} ops/s." if is_open else f"{subject} kept their speed."
 
 
 def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> str:
@@ -107,14 +107,14 @@ def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> st
     of_baseline = f"of their usual {_format_rate(baseline_ops)} ops/s"
     lowest = _format_rate(load.lowest)
     latest = _format_rate(load.latest)
-    stalled = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
+    stall_text = f"stalled for {_format_stall(load.stall)}" if load.stall.has_happened else ""
     if not is_open:
-        return stalled or f"got {lowest} {of_baseline} at worst"
-    worst = stalled or f"got {lowest} ops/s at worst"
+        return stall_text or f"got {lowest} {of_baseline} at worst"
+    worst = stall_text or f"got {lowest} ops/s at worst"
     if load.latest >= MIN_NORMAL_SHARE * baseline_ops:
         state = "catching up" if MIN_NORMAL_SHARE * load.latest > baseline_ops else "back"
         return f"{worst} and are {state} at {latest} ops/s"
-    if not stalled and load.lowest >= MIN_NORMAL_SHARE * load.latest:
+    if not stall_text and load.lowest >= MIN_NORMAL_SHARE * load.latest:
         return f"get {latest} {of_baseline}"
     return f"{worst} and now get {latest} {of_baseline}"
 

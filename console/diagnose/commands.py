@@ -29,13 +29,19 @@ class KnownComponent:
 
 def find_component(name: str, cluster: Cluster) -> KnownComponent:
     """Return the names of a component. Its network is that of its peers, as it may have lost its own."""
-    own = cluster.instances.get(name)
+    own_instance = cluster.instances.get(name)
     store = cluster.stores.get(name)
-    peers = (c for c in cluster.instances.values() if own and (c.role, c.host) == (own.role, own.host))
+    peers = (
+        c
+        for c in cluster.instances.values()
+        if own_instance and (c.role, c.host) == (own_instance.role, own_instance.host)
+    )
     store_id = str(store.pd.id) if store and store.pd else ""
     network = next((c.networks[0] for c in peers if c.networks), "")
     namespace = next((c.namespace for c in cluster.instances.values()), "")
-    return KnownComponent(name, own.name if own else name, cluster.platform, store_id, network, namespace)
+    return KnownComponent(
+        name, own_instance.name if own_instance else name, cluster.platform, store_id, network, namespace
+    )
 
 
 def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
@@ -43,8 +49,8 @@ def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
 
     Names are quoted, since they may contain any character.
     """
-    qualified = _NAME_ON_HOST.fullmatch(known.container)
-    host, instance = qualified.groups() if qualified else ("", known.container)
+    match = _NAME_ON_HOST.fullmatch(known.container)
+    host, instance = match.groups() if match else ("", known.container)
     blanks = {"c": known.name, "container": instance, "store_id": known.store_id, "network": known.network}
     places = {"host": host, "namespace": known.namespace}
     place = _fill_blanks(load_traits(known.platform).place, places) or ""

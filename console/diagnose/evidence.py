@@ -90,8 +90,10 @@ def list_findings(incident: Incident, component: str) -> list[Finding]:
 
     Of what is left over from the cause before, only the clients' problem counts.
     """
-    here = (f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over))
-    return [f for f in here if not f.is_aftermath]
+    local_findings = (
+        f for f in incident.findings if f.component is None or (f.component == component and not f.is_left_over)
+    )
+    return [f for f in local_findings if not f.is_aftermath]
 
 
 def read_findings(incident: Incident, cluster: Cluster, component: str) -> Evidence:
@@ -186,9 +188,9 @@ def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> Non
         evidence.add_clue(Clue.RUNNING, "its process runs")
         if Symptom.REFUSED in clues or Symptom.CLOSED in clues:
             evidence.add_clue(Clue.ALIVE_BUT_REFUSED, "its process is running but unreachable")
-    measured = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
+    comparison = compare_throughput(cluster.workload, began) if evidence.elapsed > MOMENT_S else None
     is_felt = any(symptom in clues for symptom in CLIENT_SYMPTOMS)
-    if measured is not None and not is_felt and measured[1] >= HEALTHY_THROUGHPUT * measured[0]:
+    if comparison is not None and not is_felt and comparison[1] >= HEALTHY_THROUGHPUT * comparison[0]:
         by_servers = "the servers count as many requests as before"
         evidence.add_clue(
             Clue.CLIENTS_FINE, by_servers if cluster.workload.by_stores else "the clients keep their throughput"
@@ -229,16 +231,19 @@ MAX_OBSERVED_S = 30.0
 def _add_shape(evidence: Evidence, incident: Incident, cluster: Cluster, end: float) -> None:
     """Add in which way the throughput fell."""
     falls = [f for f in incident.findings if f.symptom in (Symptom.FALLEN, Symptom.STALLED) and not f.is_aftermath]
-    if not falls or (measured := compare_throughput(cluster.workload, incident.began)) is None:
+    if not falls or (comparison := compare_throughput(cluster.workload, incident.began)) is None:
         return
     onset = min(f.onset for f in falls)
     until = min(end, onset + MAX_OBSERVED_S, max(f.cleared or math.inf for f in falls) - 1.0)
-    during = [i for i in cluster.workload.intervals if onset + 0.5 < i.t - i.seconds and i.t < until]
+    fault_intervals = [i for i in cluster.workload.intervals if onset + 0.5 < i.t - i.seconds and i.t < until]
     # go-ycsb prints its times in tenths of a second, which alone gives a single interval 5 % of noise.
-    rates = [(a.count + b.count) / (a.seconds + b.seconds) for a, b in zip(during[::2], during[1::2], strict=False)]
-    if len(rates) < MIN_PAIRS or not any(rates) or not measured[0]:
+    rates = [
+        (a.count + b.count) / (a.seconds + b.seconds)
+        for a, b in zip(fault_intervals[::2], fault_intervals[1::2], strict=False)
+    ]
+    if len(rates) < MIN_PAIRS or not any(rates) or not comparison[0]:
         return
-    share = fmean(rates) / measured[0]
+    share = fmean(rates) / comparison[0]
     spread = pstdev(rates) / fmean(rates)
     is_trickle = share < NEXT_TO_NOTHING and median(rates) >= TRICKLE_OPS
     for clue, is_present, text in (

@@ -259,16 +259,16 @@ def _describe_response(best: Hypothesis, names: list[str], incident: Incident, c
     """Yield what the cluster does about it, and how far it has recovered."""
     role = find_role(cluster, names[0])
     lasts = incident.cause_ended is None
-    found = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
+    finding_by_symptom = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
     if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
-        yield from _describe_store_response(names[0], found, cluster, lasts=lasts)
+        yield from _describe_store_response(names[0], finding_by_symptom, cluster, lasts=lasts)
     elif len(names) == 1 and names[0] in cluster.members:
-        yield _describe_pd_response(names[0], found, incident, cluster)
+        yield _describe_pd_response(names[0], finding_by_symptom, incident, cluster)
     if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
         yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
     if before := incident.restarted_before:
-        others = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
-        yield f"It is part of a rolling restart, after {others}."
+        others_text = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
+        yield f"It is part of a rolling restart, after {others_text}."
     if incident.cause_ended is not None and incident.ended is None:
         yield "The cause is gone, and the cluster is recovering."
     elif incident.cause_ended is not None and incident.ended is not None and incident.ended - incident.cause_ended >= 1:
@@ -290,19 +290,22 @@ def _describe_store_response(
 
 def _describe_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
     """Return the part that a member had in PD when the incident began, and who leads since."""
-    lost = found.get(Symptom.LEADER_LOST)
-    moved = found.get(Symptom.LEADER_MOVED)
-    successor = moved.other if moved else cluster.leader
-    if lost is not None and lost.alone and lost.active:
-        return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - lost.onset)}."
-    if lost is not None and lost.alone and lost.cleared is not None:
+    leader_lost = found.get(Symptom.LEADER_LOST)
+    leader_moved = found.get(Symptom.LEADER_MOVED)
+    successor = leader_moved.other if leader_moved else cluster.leader
+    if leader_lost is not None and leader_lost.alone and leader_lost.active:
+        return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - leader_lost.onset)}."
+    if leader_lost is not None and leader_lost.alone and leader_lost.cleared is not None:
         takeover = f", until {successor} took over" if successor not in (None, name) else ""
-        return f"It was PD's leader, and PD had none for {format_duration(lost.cleared - lost.onset)}{takeover}."
-    if moved is not None or _has_handed_over(name, incident, cluster):
+        return (
+            "It was PD's leader, "
+            f"and PD had none for {format_duration(leader_lost.cleared - leader_lost.onset)}{takeover}."
+        )
+    if leader_moved is not None or _has_handed_over(name, incident, cluster):
         return f"{successor} took over as PD's leader."
     if incident.cause_ended is not None or cluster.leader is None:
         return ""
-    if lost is not None and (lost.active or cluster.leader != name):
+    if leader_lost is not None and (leader_lost.active or cluster.leader != name):
         return "It was PD's leader."
     return "It is PD's leader." if cluster.leader == name else f"It is a follower, and {cluster.leader} leads PD."
 

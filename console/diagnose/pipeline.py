@@ -77,13 +77,13 @@ class DiagnosisPipeline:
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
-        changed = self.detection.feed(obs)
-        return self._evaluate_incidents(changed)
+        has_changed = self.detection.feed(obs)
+        return self._evaluate_incidents(has_changed)
 
     def advance(self, t: float) -> bool:
         """Let time pass to `t`; return whether an incident or its diagnosis changed."""
-        changed = self.detection.advance(t)
-        return self._evaluate_incidents(changed)
+        has_changed = self.detection.advance(t)
+        return self._evaluate_incidents(has_changed)
 
     def set_known_start(self, incident: str, t: float) -> None:
         """Tell when an incident began that was there before the session; `t` is negative then."""
@@ -100,10 +100,10 @@ class DiagnosisPipeline:
         self._evaluated_at = self.cluster.t
         self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
-        merged = [i for i in self._diagnosed if i not in present]  # incidents that became part of another one
-        for gone in merged:
+        merged_ids = [i for i in self._diagnosed if i not in present]  # incidents that became part of another one
+        for gone in merged_ids:
             del self._diagnosed[gone]
-        touched = bool(merged)
+        has_changed = bool(merged_ids)
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
@@ -116,11 +116,11 @@ class DiagnosisPipeline:
             start = self._known_starts.get(incident.id)
             is_elsewhere = not _is_felt(incident) and any(_is_felt_during(other, incident) for other in felt)
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
-            diagnosed = DiagnosedIncident(incident, diagnosis, is_elsewhere)
-            touched = touched or diagnosed != previous
-            self._diagnosed[incident.id] = diagnosed
+            diagnosed_incident = DiagnosedIncident(incident, diagnosis, is_elsewhere)
+            has_changed = has_changed or diagnosed_incident != previous
+            self._diagnosed[incident.id] = diagnosed_incident
         self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed.values())
-        return touched
+        return has_changed
 
     def _rank_hypotheses(self, incident: Incident, previous: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank the explanations anew.
@@ -135,11 +135,11 @@ class DiagnosisPipeline:
         is_over = previous.incident.cause_ended is not None and incident.cause_ended is not None
         if is_over and _list_evidence(incident) == _list_evidence(previous.incident):
             return before.hypotheses
-        ranked = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
-        is_weaker = (ranked[0].fault, ranked[0].component) != (before.fault, before.component) or ranked[
+        hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
+        is_weaker = (hypotheses[0].fault, hypotheses[0].component) != (before.fault, before.component) or hypotheses[
             0
         ].confidence < SURE_CONFIDENCE
-        return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else ranked
+        return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else hypotheses
 
 
 def _is_felt(incident: Incident) -> bool:
@@ -148,9 +148,9 @@ def _is_felt(incident: Incident) -> bool:
 
 def _is_felt_during(other: Incident, incident: Incident) -> bool:
     """Return whether clients suffered from another incident while this one was open."""
-    ended = math.inf if incident.ended is None else incident.ended
+    ended_at = math.inf if incident.ended is None else incident.ended
     symptoms = (f for f in other.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)
-    return any(f.onset < ended and (f.cleared is None or f.cleared > incident.began) for f in symptoms)
+    return any(f.onset < ended_at and (f.cleared is None or f.cleared > incident.began) for f in symptoms)
 
 
 def _list_evidence(incident: Incident) -> tuple[bool, set[object]]:

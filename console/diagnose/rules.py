@@ -113,16 +113,16 @@ def rank_hypotheses(incident: Incident, cluster: Cluster, *, blind: bool = False
         return _explain_components(list_candidates(incident, cluster), incident, cluster, blind)
     # Components that failed together have one cause, or have lost their majority.
     names = sorted(incident.components, key=natural_sort_key)
-    each = [_explain_components((name,), incident, cluster, blind)[0] for name in names[:MAX_LINES]]
-    supporting = tuple(h.supporting[0] for h in each if h.supporting)
-    common = replace(each[0], component=",".join(names), confidence=min(h.confidence for h in each))
+    top_hypotheses = [_explain_components((name,), incident, cluster, blind)[0] for name in names[:MAX_LINES]]
+    supporting_lines = tuple(h.supporting[0] for h in top_hypotheses if h.supporting)
+    common = replace(top_hypotheses[0], component=",".join(names), confidence=min(h.confidence for h in top_hypotheses))
     role = find_role(cluster, names[0])
     count = len(list_components(cluster, role))
-    if role.traits.votes and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in each):
+    if role.traits.votes and 2 * len(names) > count and all(h.fault in _LOSS_FAULTS for h in top_hypotheses):
         test = load_signatures()[FaultWord.QUORUM_LOSS].confirm
-        supporting = (f"{len(names)} of {count} are down", *supporting)
+        supporting_lines = (f"{len(names)} of {count} are down", *supporting_lines)
         common = Hypothesis(FaultWord.QUORUM_LOSS, role.traits.family, common.confidence, test=test)
-    return (replace(common, supporting=supporting), *each)[:MAX_HYPOTHESES]
+    return (replace(common, supporting=supporting_lines), *top_hypotheses)[:MAX_HYPOTHESES]
 
 
 def _explain_components(
@@ -179,15 +179,17 @@ def _read_facts(incident: Incident, evidence: Evidence) -> ScoredSignature:
 def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     """Return all pairs of fault and component by their score, with `unknown` among them once."""
     signatures = load_signatures()
-    scored = [score_signature(s, e) for e in evidences for s in signatures.values() if s.holds_for(e.role)]
-    where = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
-    seen = (
+    scored_hypotheses = [score_signature(s, e) for e in evidences for s in signatures.values() if s.holds_for(e.role)]
+    main_evidence = next((e for e in evidences if e.component == UNKNOWN_COMPONENT), evidences[0])
+    seen_lines = (
         line
-        for clue, line in where.clues.items()
+        for clue, line in main_evidence.clues.items()
         if clue in SYMPTOMS and SYMPTOMS[Symptom(clue)].strength < EvidenceStrength.HINT
     )
-    unknown = ScoredSignature(signatures[FaultWord.UNKNOWN], where, UNKNOWN_SCORE, tuple(seen)[:MAX_LINES])
-    return sorted(_raise_lookalike([*scored, unknown]), key=lambda s: -s.score)
+    unknown = ScoredSignature(
+        signatures[FaultWord.UNKNOWN], main_evidence, UNKNOWN_SCORE, tuple(seen_lines)[:MAX_LINES]
+    )
+    return sorted(_raise_lookalike([*scored_hypotheses, unknown]), key=lambda s: -s.score)
 
 
 def _raise_lookalike(scored: list[ScoredSignature]) -> list[ScoredSignature]:
@@ -210,16 +212,16 @@ def score_signature(signature: Signature, evidence: Evidence) -> ScoredSignature
     present |= {
         clue: max(0.0, present[clue] / 2) for clue in evidence.weak & present.keys()
     }  # noise contradicts nothing
-    missed = {
+    missing_clues = {
         f"expected and not seen: {clue.replace('-', ' ')}": weight
         for clue, (weight, after_s) in signature.missing.items()
         if evidence.elapsed >= after_s and evidence.is_missing(clue)
     }
-    score = signature.prior + sum(present.values()) + sum(missed.values())
+    score = signature.prior + sum(present.values()) + sum(missing_clues.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in present.items()):
         score = min(score, 0.0)
-    weighed = [*((evidence.clues[clue], weight) for clue, weight in present.items()), *missed.items()]
-    weighed.sort(key=lambda pair: -abs(pair[1]))
-    supporting = dict.fromkeys(line for line, weight in weighed if weight > 0)
-    against = dict.fromkeys(line for line, weight in weighed if weight < 0)
-    return ScoredSignature(signature, evidence, score, tuple(supporting)[:MAX_LINES], tuple(against)[:MAX_LINES])
+    weighted_lines = [*((evidence.clues[clue], weight) for clue, weight in present.items()), *missing_clues.items()]
+    weighted_lines.sort(key=lambda pair: -abs(pair[1]))
+    supporting_lines = dict.fromkeys(line for line, weight in weighted_lines if weight > 0)
+    against = dict.fromkeys(line for line, weight in weighted_lines if weight < 0)
+    return ScoredSignature(signature, evidence, score, tuple(supporting_lines)[:MAX_LINES], tuple(against)[:MAX_LINES])

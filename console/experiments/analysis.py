@@ -56,7 +56,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
     """Build the result of a run from its final state."""
     experiment = state.experiment
     intended, deviated = find_blast_radius(state)
-    unintended = tuple(c for c in deviated if c not in intended)
+    unintended_components = tuple(c for c in deviated if c not in intended)
     detection, recovery, verdicts = measure_run(state)
     ending = RunEnding(setting.environments, _find_stop_reason(state), setting.rerun_command, setting.record)
     gates = evaluate_all_gates(state, verdicts, ending)
@@ -85,8 +85,8 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
         recovery_s=recovery,
         outage_s=outage_s,
         outage=outage,
-        unexpected=_list_surprises(state, unintended),
-        advice=list_advice(state, verdicts, unintended),
+        unexpected=_list_surprises(state, unintended_components),
+        advice=list_advice(state, verdicts, unintended_components),
         reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in state.reverts),
         steady_before=state.steady_before,
         steady_after=state.steady_after,
@@ -110,21 +110,21 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
 def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[CriterionVerdict, ...]]:
     """Return the seconds to detection and to recovery, and every criterion evaluated on the samples so far."""
     incidents = list(state.incidents.values())
-    seen = [at for i in incidents for at in i.find_detection_times().values()]
-    detection = max(0.0, min(seen) - state.began) if seen and state.began is not None else None
+    detection_times = [at for i in incidents for at in i.find_detection_times().values()]
+    detection = max(0.0, min(detection_times) - state.began) if detection_times and state.began is not None else None
     recovery = (
         state.recovered - state.revert_began if state.recovered is not None and state.revert_began is not None else None
     )
     if state.began is None:
         return detection, recovery, ()
     intended, deviated = find_blast_radius(state)
-    unintended = [c for c in deviated if c not in intended]
+    unintended_components = [c for c in deviated if c not in intended]
     measures = criteria.RunMeasures(
         state.samples,
         detection,
         recovery,
         len(incidents),
-        len(unintended),
+        len(unintended_components),
         state.loads,
         state.effects,
         state.revert_began,
@@ -160,10 +160,10 @@ def _describe_diagnoses(state: RunState) -> str:
     """Return the diagnoses beside the injected faults."""
     if not state.explanations:
         return ""
-    injected = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
-    injected = injected or ["what the file's own actions did"]
+    injected_texts = sorted({f"{i.kind} of {i.component}{format_answer_word(i.kind)}" for i in state.injections})
+    injected_texts = injected_texts or ["what the file's own actions did"]
     explanations = [f"{fault} of {component} ({confidence:.2f})" for fault, component, confidence in state.explanations]
-    return f"diagnosed {'; '.join(explanations)}; injected {', '.join(injected)}"
+    return f"diagnosed {'; '.join(explanations)}; injected {', '.join(injected_texts)}"
 
 
 def _find_refusal_code(state: RunState) -> str:
@@ -188,9 +188,9 @@ def _evaluate_status(
         return Status.REJECTED, f"{violation.criterion} did not hold: {violation.meaning}"
     if failures := list(filter(None, (_find_stop_reason(state), describe_blindness(state.samples)))):
         return Status.FAILED, "; ".join(failures)
-    rejected = _find_rejection(state, verdicts)
-    if rejected:
-        return Status.REJECTED, rejected
+    rejection = _find_rejection(state, verdicts)
+    if rejection:
+        return Status.REJECTED, rejection
     unknown = [v for v in verdicts if v.passed is None]
     if unknown:
         reason = f": {unknown[0].meaning}" if unknown[0] in oracle_verdicts else ""
@@ -223,9 +223,9 @@ def _describe_confirmation(state: RunState) -> str:
     if state.began is not None:
         return "every criterion held, and the system came back to its steady state"
     dry = state.experiment.runtime.dry
-    why = f"a dry run ({dry})" if dry else "its method changes nothing"
-    unevaluated = "; no criterion was judged" if state.experiment.criteria else ""
-    return f"the hypothesis held, and nothing was injected: {why}{unevaluated}"
+    reason = f"a dry run ({dry})" if dry else "its method changes nothing"
+    unevaluated_text = "; no criterion was judged" if state.experiment.criteria else ""
+    return f"the hypothesis held, and nothing was injected: {reason}{unevaluated_text}"
 
 
 def _find_stop_reason(state: RunState) -> str:
@@ -247,11 +247,11 @@ def _list_surprises(state: RunState, unintended: Sequence[str]) -> tuple[str, ..
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
     if state.check is not None and state.check.error:
         surprises.append(f"the consistency check: {state.check.error}")
-    missed = [s for s in state.during if not s.met]
-    if missed:
+    unmet_states = [s for s in state.during if not s.met]
+    if unmet_states:
         surprises.append(
-            f"the hypothesis did not hold {len(missed)} of {len(state.during)} times while the method ran: "
-            f"{missed[0].why}"
+            f"the hypothesis did not hold {len(unmet_states)} of {len(state.during)} times while the method ran: "
+            f"{unmet_states[0].why}"
         )
     if unintended:
         surprises.append(f"{', '.join(unintended)} deviated, although no fault was injected there")

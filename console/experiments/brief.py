@@ -45,8 +45,8 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
     for step in e.method:
         if not step.injects and not step.reverts:
             steps.append(f"- {step.name}: a {step.raw.get('provider', {}).get('type')} activity")
-        elif given := _list_parameters(step):
-            steps.append(f"- {step.name}: {step.summary} with {given}")
+        elif parameters := _list_parameters(step):
+            steps.append(f"- {step.name}: {step.summary} with {parameters}")
         else:
             steps.append(f"- {step.name}: {step.summary}")
     limits = e.limits
@@ -104,7 +104,7 @@ class UnknownRunError(LookupError):
 async def load_known_state(db: Database, experiment: Experiment, previous: str | None) -> KnownState:
     """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and `previous`
     name. Live clusters come before simulated ones. Raises UnknownRunError for `previous`, and StorageError."""
-    earlier: list[str] = []
+    earlier_runs: list[str] = []
     names = list(experiment.context.get("previous_runs", ()))
     if previous:
         names.append(previous)
@@ -112,13 +112,15 @@ async def load_known_state(db: Database, experiment: Experiment, previous: str |
         run = await runs.find_run(db, name)
         if run is None and name == previous:
             raise UnknownRunError(f"no run {previous!r}")
-        earlier += _describe_run(run) if run is not None else [f"{name}: not stored on this machine"]
-    unresolved = sorted(await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value)
+        earlier_runs += _describe_run(run) if run is not None else [f"{name}: not stored on this machine"]
+    unresolved_tickets = sorted(
+        await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value
+    )
     return KnownState(
         baseline=await _describe_baseline(db),
-        issues=[f"{t.id} {t.component} {t.symptom} ({t.mode} {t.project})" for t in unresolved[:MAX_ISSUES]],
+        issues=[f"{t.id} {t.component} {t.symptom} ({t.mode} {t.project})" for t in unresolved_tickets[:MAX_ISSUES]],
         changes=[e.summary for e in await watch_news.list_events_before(db, time.time(), RECENT_CHANGES_S)],
-        previous=earlier,
+        previous=earlier_runs,
     )
 
 

@@ -34,16 +34,16 @@ def calculate_max_target_seconds(e: Experiment) -> float:
 def check_budget(budget: Budget, spent: CampaignSpending, following: Experiment) -> str:
     """Return why the next run must not begin, with the numbers; empty if it may."""
     name = following.name
-    least = calculate_min_seconds(following)
+    min_s = calculate_min_seconds(following)
     targets = calculate_max_target_seconds(following)
     if budget.max_targets is not None and following.max_targets > budget.max_targets:
         return f"blast radius: {name} may take {following.max_targets} targets, {budget.max_targets} are allowed"
-    if budget.time_s is not None and spent.time_s + least > budget.time_s:
-        more = "" if spent.time_s >= budget.time_s else f", and {name} takes at least {least:.0f} s"
-        return f"time budget: {spent.time_s:.0f} of {budget.time_s:g} s{more}"
+    if budget.time_s is not None and spent.time_s + min_s > budget.time_s:
+        detail = "" if spent.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f} s"
+        return f"time budget: {spent.time_s:.0f} of {budget.time_s:g} s{detail}"
     if budget.target_s is not None and spent.target_s + targets > budget.target_s:
-        more = "" if spent.target_s >= budget.target_s else f", and {name} may take {targets:g}"
-        return f"blast radius: {spent.target_s:.0f} of {budget.target_s:g} target-seconds{more}"
+        detail = "" if spent.target_s >= budget.target_s else f", and {name} may take {targets:g}"
+        return f"blast radius: {spent.target_s:.0f} of {budget.target_s:g} target-seconds{detail}"
     if budget.slo is not None and budget.bad_s is not None and spent.bad_s >= budget.bad_s:
         return f"error budget: {spent.bad_s:.0f} of {budget.bad_s:g} s outside the SLO"
     return ""
@@ -81,11 +81,11 @@ def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[floa
     bad = blind = 0.0
     for one, following in itertools.pairwise(samples):
         seconds = max(0.0, following.t - one.t)
-        counted = min(seconds, MAX_GAP_S)
-        blind += seconds - counted
+        counted_s = min(seconds, MAX_GAP_S)
+        blind += seconds - counted_s
         verdict = _is_within_slo(following, slo, lowest)
-        bad += counted if verdict is False else 0.0
-        blind += counted if verdict is None else 0.0
+        bad += counted_s if verdict is False else 0.0
+        blind += counted_s if verdict is None else 0.0
     return bad, blind
 
 
@@ -97,5 +97,5 @@ def _is_within_slo(s: Sample, slo: Slo, lowest_ops: float | None) -> bool | None
         None if s.coverage_percent is None else s.coverage_percent >= slo.limits.coverage_percent,
         None if s.ops is None or lowest_ops is None else s.ops >= lowest_ops,
     ]
-    measured = [f for f in answers if f is not None]
-    return all(measured) if measured else None
+    measured_values = [f for f in answers if f is not None]
+    return all(measured_values) if measured_values else None

@@ -55,10 +55,10 @@ def build_variant(e: Experiment, axes: Axes) -> Experiment:
         _set_axis(e, raw, axis, value)
     # The title is its own: the result of a variant must not count for the whole experiment, in trends or for widening.
     raw["title"] = f"{e.title} [{format_item_name('', axes).strip()}]"
-    checked = check_experiment(ExperimentDocument(e.source, raw))
-    if isinstance(checked, Experiment):
-        return checked
-    raise _build_axis_error(checked)
+    result = check_experiment(ExperimentDocument(e.source, raw))
+    if isinstance(result, Experiment):
+        return result
+    raise _build_axis_error(result)
 
 
 def _build_axis_error(problems: list[FileProblem]) -> AxisError:
@@ -67,22 +67,26 @@ def _build_axis_error(problems: list[FileProblem]) -> AxisError:
 
 
 def _set_axis(e: Experiment, raw: dict[str, Any], axis: str, value: Any) -> None:
-    injecting = [a["provider"]["arguments"] for s, a in zip(e.method, raw["method"], strict=True) if s.injects]
+    injection_arguments = [
+        a["provider"]["arguments"] for s, a in zip(e.method, raw["method"], strict=True) if s.injects
+    ]
     block = next(b for b in raw["extensions"] if isinstance(b, dict) and b.get("name") == EXTENSION_NAME)
-    if not injecting:
+    if not injection_arguments:
         raise AxisError(f"{axis}: {e.name} injects nothing, so nothing can vary")
     if axis == TARGET_AXIS:
         if len({s.target for s in e.method if s.injects}) > 1:
             raise AxisError(f"{axis}: {e.name} has several targets, so one name cannot stand for them")
         block["target_component"] = value
-        for arguments in injecting:
+        for arguments in injection_arguments:
             arguments["target"] = value
     elif axis == DURATION_AXIS:
-        if len(injecting) > 1:
-            raise AxisError(f"{axis}: {e.name} injects {len(injecting)} times, so its pauses determine the duration")
-        block["duration"] = injecting[0]["duration"] = value
+        if len(injection_arguments) > 1:
+            raise AxisError(
+                f"{axis}: {e.name} injects {len(injection_arguments)} times, so its pauses determine the duration"
+            )
+        block["duration"] = injection_arguments[0]["duration"] = value
     else:
-        _set_parameter(e, injecting, axis, value)
+        _set_parameter(e, injection_arguments, axis, value)
 
 
 def _set_parameter(e: Experiment, injecting: list[dict[str, Any]], axis: str, value: Any) -> None:
@@ -146,8 +150,8 @@ class _Validator:
             return {}
         for name in table:
             if name not in allowed:
-                near = find_nearest(str(name), allowed)
-                hint = f"did you mean {near}?" if near else f"there are {', '.join(allowed)}"
+                nearest_name = find_nearest(str(name), allowed)
+                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(allowed)}"
                 self.add_problem(f"{path}/{name}".lstrip("/"), f"no such field; {hint}")
         return table
 
@@ -166,24 +170,26 @@ class _Validator:
         ]
 
     def _read_entry(self, path: str, entry: Any, common: Matrix, budget: Budget) -> list[CampaignItem]:
-        given = self._check_fields(path, entry, ENTRY_FIELDS) if isinstance(entry, dict) else {"name": entry}
-        named = [given[k] for k in ("name", "file") if k in given]
-        if len(named) != 1 or not isinstance(named[0], str) or not named[0].strip():
+        entry_fields = self._check_fields(path, entry, ENTRY_FIELDS) if isinstance(entry, dict) else {"name": entry}
+        references = [entry_fields[k] for k in ("name", "file") if k in entry_fields]
+        if len(references) != 1 or not isinstance(references[0], str) or not references[0].strip():
             self.add_problem(path, "expected the name of an experiment, or {name or file, repeat, matrix}")
             return []
-        repeat = given.get("repeat", 1)
+        repeat = entry_fields.get("repeat", 1)
         if not _is_whole_number(repeat) or not 1 <= repeat <= MAX_REPEAT:
             self.add_problem(f"{path}/repeat", f"{repeat!r} is not a whole number from 1 to {MAX_REPEAT}")
             return []
-        matrix = self._read_matrix(f"{path}/matrix", given["matrix"]) if "matrix" in given else common
-        if "matrix" in given:
-            where = f"{path}/matrix"
+        matrix = self._read_matrix(f"{path}/matrix", entry_fields["matrix"]) if "matrix" in entry_fields else common
+        if "matrix" in entry_fields:
+            location = f"{path}/matrix"
         elif common:
-            where = "matrix"
+            location = "matrix"
         else:
-            where = path
-        experiment = self._find_experiment(path, named[0], library_only="name" in given and isinstance(entry, dict))
-        return [] if experiment is None else self._build_variants(path, where, experiment, matrix, repeat, budget)
+            location = path
+        experiment = self._find_experiment(
+            path, references[0], library_only="name" in entry_fields and isinstance(entry, dict)
+        )
+        return [] if experiment is None else self._build_variants(path, location, experiment, matrix, repeat, budget)
 
     def _build_variants(
         self, path: str, where: str, e: Experiment, matrix: Matrix, repeat: int, budget: Budget
@@ -191,11 +197,11 @@ class _Validator:
         items: list[CampaignItem] = []
         for axes in list_combinations(matrix)[: MAX_ITEMS + 1]:
             try:
-                checked = build_variant(e, axes)
+                result = build_variant(e, axes)
             except AxisError as error:
                 self.add_problem(where, f"{e.name}: {error}", error.exit_code, error.code)
                 return []
-            items += [CampaignItem(e.name, axes, checked)] * repeat
+            items += [CampaignItem(e.name, axes, result)] * repeat
         if budget.max_targets is not None and e.max_targets > budget.max_targets:
             excess = (
                 f"{e.name} may take {e.max_targets} targets, the campaign's blast_radius allows {budget.max_targets}"
@@ -208,8 +214,8 @@ class _Validator:
         beside = Path(self.document.source).parent / name
         file = library.find_experiment(name) or (None if library_only else beside)
         if file is None or not text_file.has_file(file):
-            near = find_nearest(name, (p.stem for p in library.list_files()))
-            hint = f"; did you mean {near}?" if near else ""
+            nearest_name = find_nearest(name, (p.stem for p in library.list_files()))
+            hint = f"; did you mean {nearest_name}?" if nearest_name else ""
             self.add_problem(path, f"no experiment {name!r} in the library, and no file {beside}{hint}")
             return None
         if file not in self.known:
@@ -246,19 +252,19 @@ class _Validator:
     # -- budget -----------------------------------------------------------------------------------------------------
 
     def _read_budget(self) -> Budget:
-        given = self._check_fields("budget", self.data.get("budget", {}), BUDGET_FIELDS)
-        blast = self._check_fields("budget/blast_radius", given.get("blast_radius", {}), BLAST_RADIUS_FIELDS)
+        budget_fields = self._check_fields("budget", self.data.get("budget", {}), BUDGET_FIELDS)
+        blast = self._check_fields("budget/blast_radius", budget_fields.get("blast_radius", {}), BLAST_RADIUS_FIELDS)
         targets = blast.get("max_targets")
         if targets is not None and (not _is_whole_number(targets) or targets < 1):
             self.add_problem("budget/blast_radius/max_targets", f"{targets!r} is not a whole number of at least 1")
-        time_s = self._read_number("budget/time", given.get("time"), 1, MAX_TIME_S, "seconds")
+        time_s = self._read_number("budget/time", budget_fields.get("time"), 1, MAX_TIME_S, "seconds")
         target_s = self._read_number(
             "budget/blast_radius/target_seconds", blast.get("target_seconds"), 1, 1e7, "seconds"
         )
         share = self._read_number(
-            "budget/error_budget", given.get("error_budget"), 0.1, 100, "percent of what the SLO allows"
+            "budget/error_budget", budget_fields.get("error_budget"), 0.1, 100, "percent of what the SLO allows"
         )
-        slo = self._read_slo(given["slo"]) if "slo" in given else None
+        slo = self._read_slo(budget_fields["slo"]) if "slo" in budget_fields else None
         if share is not None and slo is None:
             self.add_problem("budget/error_budget", "needs budget/slo: an error budget is what an SLO allows")
         return Budget(
@@ -266,13 +272,13 @@ class _Validator:
         )
 
     def _read_slo(self, table: Any) -> Slo:
-        given = self._check_fields("budget/slo", table, SLO_FIELDS)
+        slo_fields = self._check_fields("budget/slo", table, SLO_FIELDS)
         defaults = SteadyStateLimits()
 
         def read_number(name: str, low: float, high: float, unit: str, default: float | None) -> float:
-            if default is None and name not in given:
+            if default is None and name not in slo_fields:
                 self.add_problem("budget/slo", f"{name} is missing: {unit}")
-            value = self._read_number(f"budget/slo/{name}", given.get(name), low, high, unit)
+            value = self._read_number(f"budget/slo/{name}", slo_fields.get(name), low, high, unit)
             return (default or low) if value is None else value
 
         return Slo(
@@ -295,8 +301,8 @@ class _Validator:
         return float(value)
 
     def _read_stop_on(self) -> tuple[str, ...]:
-        given = self.data.get("stop_on", [])
-        words = [given] if isinstance(given, str) else given
+        stop_on = self.data.get("stop_on", [])
+        words = [stop_on] if isinstance(stop_on, str) else stop_on
         if not isinstance(words, list) or not all(w in STOP_ON for w in words):
             always = "a rollback that is not COMPLETE always stops it, whatever this field says"
             self.add_problem("stop_on", f"expected some of {', '.join(STOP_ON)}; {always}")
@@ -323,12 +329,12 @@ def _is_whole_number(value: Any) -> bool:
 def order_items(items: Sequence[CampaignItem]) -> list[CampaignItem]:
     """Return the same items in order. Two experiments that widen each other stay where they are."""
     remaining = list(items)
-    done = list[CampaignItem]()
+    campaign_items = list[CampaignItem]()
     while remaining:
         titles = {i.experiment.title for i in remaining}
         next_item = next(
             (i for i in remaining if i.experiment.widens not in titles - {i.experiment.title}), remaining[0]
         )
         remaining.remove(next_item)
-        done.append(next_item)
-    return done
+        campaign_items.append(next_item)
+    return campaign_items

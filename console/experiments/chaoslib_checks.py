@@ -9,6 +9,7 @@ from __future__ import annotations
 import copy
 import importlib
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
@@ -25,14 +26,14 @@ def list_complaints(experiment: Mapping[str, Any], variables: Mapping[str, Any])
     Args:
         variables: `configuration` and `secrets` given with the command.
     """
-    found = [
+    problems = [
         *_check_top_level(experiment),
         *_check_variables(experiment, variables),
         *_check_hypothesis(experiment),
         *_check_activities(experiment),
     ]
-    found += _check_controls(experiment)
-    return found or list(_check_whole(experiment, variables))
+    problems += _check_controls(experiment)
+    return problems or list(_check_whole(experiment, variables))
 
 
 def _run_check(path: str, check: Callable[[], Any]) -> Iterator[FieldProblem]:
@@ -82,18 +83,18 @@ def _check_variables(experiment: Mapping[str, Any], variables: Mapping[str, Any]
     from chaoslib.configuration import load_configuration
     from chaoslib.secret import load_secrets
 
-    given = dict(variables.get("configuration") or {})
-    kept = dict(variables.get("secrets") or {})
+    given_configuration = dict(variables.get("configuration") or {})
+    secrets = dict(variables.get("secrets") or {})
     for key, value in read_mapping(experiment.get("configuration")).items():
         path = f"configuration/{key}"
-        yield from _run_check(path, lambda k=key, v=value: load_configuration({k: copy.deepcopy(v)}, dict(given)))  # type: ignore[misc]
+        yield from _run_check(path, partial(load_configuration, {key: copy.deepcopy(value)}, dict(given_configuration)))
         if isinstance(value, dict) and value.get("type") == "probe":
             yield from _check_activity(path, value)
     for key, value in read_mapping(experiment.get("secrets")).items():
         if not isinstance(value, dict) or "type" in value:
-            yield from _run_check(f"secrets/{key}", lambda k=key, v=value: load_secrets({k: v}, {}, kept))  # type: ignore[misc]
+            yield from _run_check(f"secrets/{key}", partial(load_secrets, {key: value}, {}, secrets))
             continue
-        beside = kept.get(key)
+        beside = secrets.get(key)
         for name, secret in value.items():
             yield from _run_check(
                 f"secrets/{key}/{name}",
@@ -185,7 +186,7 @@ def _check_controls(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     holders: list[tuple[str, Any]] = [("", experiment), ("steady-state-hypothesis/", block)]
     holders += [(f"steady-state-hypothesis/probes/{n}/", p) for n, p in enumerate(read_list(block.get("probes")))]
     holders += [(f"{p}/{n}/", a) for p in ("method", "rollbacks") for n, a in enumerate(read_list(experiment.get(p)))]
-    declared = [
+    declared_controls = [
         (f"{path}controls/{n}", c)
         for path, holder in holders
         for n, c in enumerate(read_list(read_mapping(holder).get("controls")))
@@ -194,8 +195,8 @@ def _check_controls(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
         value = read_mapping(holder).get("controls")
         if path and value is not None and not isinstance(value, list):
             yield f"{path}controls", "expected a list"
-    names = [c.get("name") for _, c in declared if isinstance(c, dict) and "ref" not in c]
-    for path, control in declared:
+    names = [c.get("name") for _, c in declared_controls if isinstance(c, dict) and "ref" not in c]
+    for path, control in declared_controls:
         yield from _check_control(path, control, names)
 
 
@@ -208,8 +209,8 @@ def _check_control(path: str, control: Any, names: list[Any]) -> Iterator[FieldP
     if "ref" in control and control["ref"] not in names:
         yield f"{path}/ref", f"no control is named {control['ref']!r}"
         return
-    alone = {k: v for k, v in control.items() if k != "ref"}
-    wrong = list(_run_check(path, lambda: validate_controls({"controls": [alone]})))
+    inline_control = {k: v for k, v in control.items() if k != "ref"}
+    wrong = list(_run_check(path, lambda: validate_controls({"controls": [inline_control]})))
     yield from wrong
     provider = control.get("provider")
     if wrong or not isinstance(provider, dict):
@@ -226,11 +227,16 @@ def _check_whole(experiment: Mapping[str, Any], variables: Mapping[str, Any]) ->
     """Check the whole file, for complaints that no part has raised."""
     from chaoslib.experiment import ensure_experiment_is_valid
 
-    given = variables.get("configuration") or {}
-    kept = {k: v for k, v in read_mapping(experiment.get("configuration")).items() if k not in given}
+    given_configuration = variables.get("configuration") or {}
+    kept_configuration = {
+        k: v for k, v in read_mapping(experiment.get("configuration")).items() if k not in given_configuration
+    }
     # In a file null means that a field is absent, but the library would iterate over it.
-    whole = {k: v for k, v in experiment.items() if v is not None} | {"configuration": kept, "secrets": {}}
-    block = whole.get("steady-state-hypothesis")
+    whole_experiment = {k: v for k, v in experiment.items() if v is not None} | {
+        "configuration": kept_configuration,
+        "secrets": {},
+    }
+    block = whole_experiment.get("steady-state-hypothesis")
     if isinstance(block, dict) and block.get("probes") is None:
-        whole["steady-state-hypothesis"] = {**block, "probes": []}
-    yield from _run_check("", lambda: ensure_experiment_is_valid(copy.deepcopy(whole)))
+        whole_experiment["steady-state-hypothesis"] = {**block, "probes": []}
+    yield from _run_check("", lambda: ensure_experiment_is_valid(copy.deepcopy(whole_experiment)))

@@ -54,14 +54,16 @@ class OpenedExperiment:
         from chaoslib.types import Dry
 
         self.experiment = {k: v for k, v in experiment.items() if v is not None}
-        declared = self.experiment.get("configuration") or {}
-        loaded = load_configuration(copy.deepcopy(declared), dict(variables.get("configuration") or {}))
-        self.secrets = load_secrets(
-            self.experiment.get("secrets") or {}, loaded, dict(variables.get("secrets") or {}) or None
+        declared_configuration = self.experiment.get("configuration") or {}
+        loaded_configuration = load_configuration(
+            copy.deepcopy(declared_configuration), dict(variables.get("configuration") or {})
         )
-        self.configuration = load_dynamic_configuration(loaded, self.secrets)
-        self.missing_keys = sorted(set(loaded) - set(self.configuration))
-        self.known_secrets = ExperimentSecrets(self.configuration, self.secrets, declared)
+        self.secrets = load_secrets(
+            self.experiment.get("secrets") or {}, loaded_configuration, dict(variables.get("secrets") or {}) or None
+        )
+        self.configuration = load_dynamic_configuration(loaded_configuration, self.secrets)
+        self.missing_keys = sorted(set(loaded_configuration) - set(self.configuration))
+        self.known_secrets = ExperimentSecrets(self.configuration, self.secrets, declared_configuration)
         self.dry = Dry.from_string(dry)
         self.journal = initialize_run_journal(self.experiment)
         self._events = EventHandlerRegistry()
@@ -84,15 +86,15 @@ class OpenedExperiment:
         from chaoslib.activity import execute_activity
         from chaoslib.types import Dry
 
-        resolved = self._resolve_reference(activity)
-        alone = {k: v for k, v in resolved.items() if k != "dry"}
+        resolved_activity = self._resolve_reference(activity)
+        bare_activity = {k: v for k, v in resolved_activity.items() if k != "dry"}
         # The protocol makes the pauses, because it can end one early.
         dry_mode = self.dry.value if self.dry else ""
-        dry = self.dry if is_dry(resolved, dry_mode) else Dry.PAUSE
+        dry = self.dry if is_dry(resolved_activity, dry_mode) else Dry.PAUSE
         run = execute_activity(
-            self.experiment, alone, self.configuration, self.secrets, dry, self._events, self.journal.get(part)
+            self.experiment, bare_activity, self.configuration, self.secrets, dry, self._events, self.journal.get(part)
         )
-        return self._build_result(run, resolved)
+        return self._build_result(run, resolved_activity)
 
     def evaluate_hypothesis(self, sample: Mapping[str, Any], when: str) -> dict[str, Any]:
         """Run every probe with its own tolerance; the console's own probes are answered from `sample`."""
@@ -100,19 +102,19 @@ class OpenedExperiment:
 
         block = self.experiment["steady-state-hypothesis"]
         probes = [_answer_from_sample(p, sample) for p in block["probes"]]
-        asked = {**self.experiment, "steady-state-hypothesis": {**block, "probes": probes}}
+        probe_experiment = {**self.experiment, "steady-state-hypothesis": {**block, "probes": probes}}
         state = run_steady_state_hypothesis(
-            asked, self.configuration, self.secrets, dry=self.dry, event_registry=self._events
+            probe_experiment, self.configuration, self.secrets, dry=self.dry, event_registry=self._events
         )
         if when == "during":
             self.journal["steady_states"]["during"].append(state)
         else:
             self.journal["steady_states"][when or "before"] = state
-        reported = [
+        results = [
             self._build_result(run, self._resolve_reference(probe))
             for run, probe in zip(state["probes"], probes, strict=False)
         ]
-        return {"steady_state_met": state["steady_state_met"], "probes": reported}
+        return {"steady_state_met": state["steady_state_met"], "probes": results}
 
     def apply_controls(self, level: str, scope: str, path: str, state: Any) -> dict[str, Any]:
         """Apply the controls of one level, before or after it."""
@@ -251,8 +253,8 @@ def main() -> None:
     """Answer until standard input ends. Activities print to standard error and have an empty standard input."""
     sys.path.append(os.getcwd())  # for the modules beside the file; installed ones come first
     with os.fdopen(os.dup(0)) as questions, os.fdopen(os.dup(1), "w") as answers:
-        nothing = os.open(os.devnull, os.O_RDONLY)
-        os.dup2(nothing, 0)
+        null_fd = os.open(os.devnull, os.O_RDONLY)
+        os.dup2(null_fd, 0)
         os.dup2(2, 1)
         server = ToolkitServer(answers)
         for line in questions:

@@ -106,11 +106,11 @@ def _build_facts(run: Run) -> RunFacts:
 
 def _find_status(run: Run) -> str:
     """Return the status in Chaos Toolkit's words, which call a failed gate or an unmeasured criterion `failed`."""
-    asked = run.hypothesis[0]
-    gated = run.steady_before is False and asked is not None and not asked.met
-    if run.refused and not gated:
+    state_before = run.hypothesis[0]
+    is_gated = run.steady_before is False and state_before is not None and not state_before.met
+    if run.refused and not is_gated:
         return "aborted"
-    if run.toolkit_status != "completed" or gated:
+    if run.toolkit_status != "completed" or is_gated:
         return run.toolkit_status
     return "failed" if run.status is Status.FAILED else "completed"
 
@@ -119,9 +119,9 @@ def _is_hypothesis_met(run: Run) -> bool | None:
     """Return whether the hypothesis held after the method; None if it could not be tested."""
     if run.steady_before is not True or run.toolkit_status == "interrupted":
         return None
-    asked = run.hypothesis[1]
-    if asked is not None and not any(i.injects for i in run.experiment.method):
-        return asked.met
+    state_after = run.hypothesis[1]
+    if state_after is not None and not any(i.injects for i in run.experiment.method):
+        return state_after.met
     return run.steady_after is not False and run.status is not Status.REJECTED
 
 
@@ -134,7 +134,7 @@ def _build_hypothesis_state(run: Run, met: bool | None, asked: HypothesisState |
     if met is None:
         return None
     hypothesis = run.experiment.raw.get("steady-state-hypothesis")
-    declared: Sequence[Any] = hypothesis.get("probes", ()) if isinstance(hypothesis, Mapping) else ()
+    declared_probes: Sequence[Any] = hypothesis.get("probes", ()) if isinstance(hypothesis, Mapping) else ()
     results = asked.probes if asked is not None else ()
     return {
         "steady_state_met": met,
@@ -145,7 +145,7 @@ def _build_hypothesis_state(run: Run, met: bool | None, asked: HypothesisState |
                 "output": result.message,
                 "tolerance_met": result.met is True,
             }
-            for probe, result in zip(declared, results, strict=False)
+            for probe, result in zip(declared_probes, results, strict=False)
             if result.met is not None
         ],
     }

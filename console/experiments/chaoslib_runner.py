@@ -84,8 +84,8 @@ class ToolkitProcess:
         """
         _refuse_missing_command(activity.get("provider"))
         await self.open()
-        named = {"path": path} if path else {"activity": activity}
-        run = await self._ask_process(_get_timeout(activity), op="activity", **named)
+        reference = {"path": path} if path else {"activity": activity}
+        run = await self._ask_process(_get_timeout(activity), op="activity", **reference)
         if run.get("status") != "succeeded":
             raise RuntimeError(_format_line(run.get("said")) or "it failed without a message")
         _refuse_errors(activity, run.get("output"))
@@ -99,8 +99,8 @@ class ToolkitProcess:
         Args:
             when: Before, during or after the method.
         """
-        declared = self._experiment.get("steady-state-hypothesis")
-        probes = declared.get("probes") if isinstance(declared, Mapping) else None
+        declared_hypothesis = self._experiment.get("steady-state-hypothesis")
+        probes = declared_hypothesis.get("probes") if isinstance(declared_hypothesis, Mapping) else None
         if not isinstance(probes, list) or not probes:
             return None
         await self.open()
@@ -183,9 +183,9 @@ class ToolkitProcess:
         async for line in process.stdout:
             with contextlib.suppress(ValueError, TypeError, AttributeError):  # an activity may print to this pipe too
                 reply = json.loads(line)
-                waiting = self._waiting.get(reply.get("id"))
-                if waiting is not None and not waiting.done():
-                    waiting.set_result(reply)
+                waiting_request = self._waiting.get(reply.get("id"))
+                if waiting_request is not None and not waiting_request.done():
+                    waiting_request.set_result(reply)
         await process.wait()
         if self._process is process:  # no new process has replaced it
             self._fail_all(_format_line(self._last_error_line) or f"exit code {process.returncode}")
@@ -270,8 +270,8 @@ def _get_timeout(activity: Mapping[str, Any]) -> float:
 def _sum_pauses(activity: Mapping[str, Any]) -> float:
     """Return the seconds that a probe of the hypothesis may pause; an unresolved variable counts as `DEADLINE_S`."""
     pauses = activity.get("pauses")
-    asked: Sequence[Any] = list(pauses.values()) if isinstance(pauses, Mapping) else ()
-    return sum(float(p) if isinstance(p, (int, float)) else DEADLINE_S for p in asked)
+    all_pauses: Sequence[Any] = list(pauses.values()) if isinstance(pauses, Mapping) else ()
+    return sum(float(p) if isinstance(p, (int, float)) else DEADLINE_S for p in all_pauses)
 
 
 def _refuse_missing_command(provider: Any) -> None:

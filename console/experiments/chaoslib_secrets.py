@@ -26,10 +26,12 @@ class ExperimentSecrets:
         self, configuration: Mapping[str, Any], secrets: Mapping[str, Any], declared: Mapping[str, Any]
     ) -> None:
         groups = {k: v if isinstance(v, Mapping) else {k: v} for k, v in secrets.items()}
-        named = [(str(n), v) for group in groups.values() for n, v in group.items()]
-        named += [(str(n), v) for n, v in configuration.items() if is_secret(str(n), declared.get(n))]
-        self.values = sorted({leaf for _, v in named for leaf in _iterate_leaves(v)})
-        self._short_names = {n for n, v in named if any(len(leaf) < MIN_SECRET_LENGTH for leaf in _iterate_leaves(v))}
+        named_secrets = [(str(n), v) for group in groups.values() for n, v in group.items()]
+        named_secrets += [(str(n), v) for n, v in configuration.items() if is_secret(str(n), declared.get(n))]
+        self.values = sorted({leaf for _, v in named_secrets for leaf in _iterate_leaves(v)})
+        self._short_names = {
+            n for n, v in named_secrets if any(len(leaf) < MIN_SECRET_LENGTH for leaf in _iterate_leaves(v))
+        }
         self._short_groups = {k for k, group in groups.items() if self._short_names & {str(n) for n in group}}
         self._configured = bool(self._short_names & {str(n) for n in configuration})
 
@@ -39,26 +41,26 @@ class ExperimentSecrets:
         if not self._short_names or not isinstance(provider, Mapping):
             return False
         groups = provider.get("secrets")
-        asked = {str(g) for g in groups} if isinstance(groups, (list, tuple)) else set()
+        requested_groups = {str(g) for g in groups} if isinstance(groups, (list, tuple)) else set()
         python = provider.get("type") == "python"  # a Python activity may take the whole configuration
         return bool(
             self._short_names & _find_variable_names(activity)
-            or asked & self._short_groups
+            or requested_groups & self._short_groups
             or (python and self._configured)
         )
 
 
 def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
     """Return the file as it may be stored: without the secrets that are written in it as plain values."""
-    whole = dict(experiment)
-    if isinstance(whole.get("secrets"), Mapping):
-        whole["secrets"] = {k: _hide_value(v) for k, v in whole["secrets"].items()}
-    if isinstance(whole.get("configuration"), Mapping):
-        whole["configuration"] = {
+    whole_experiment = dict(experiment)
+    if isinstance(whole_experiment.get("secrets"), Mapping):
+        whole_experiment["secrets"] = {k: _hide_value(v) for k, v in whole_experiment["secrets"].items()}
+    if isinstance(whole_experiment.get("configuration"), Mapping):
+        whole_experiment["configuration"] = {
             k: REDACTED_TEXT if is_secret(str(k), v) and not isinstance(v, Mapping) else v
-            for k, v in whole["configuration"].items()
+            for k, v in whole_experiment["configuration"].items()
         }
-    return whole
+    return whole_experiment
 
 
 def restore_inline_secrets(written: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:

@@ -59,9 +59,9 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
 
     A measure without any value is one of the reasons: without a baseline there is no experiment.
     """
-    why = [sentence for m in measures.SAMPLED_MEASURES if (sentence := m.describe_deviation(samples, limits))]
+    deviations = [sentence for m in measures.SAMPLED_MEASURES if (sentence := m.describe_deviation(samples, limits))]
     open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
-    return [*why, f"an incident is open: {', '.join(open_ones)}"] if open_ones else why
+    return [*deviations, f"an incident is open: {', '.join(open_ones)}"] if open_ones else deviations
 
 
 class CriterionError(ValueError):
@@ -122,9 +122,11 @@ def _build_late_reader(field: str, pick: Callable[[Sequence[float]], float]) -> 
 
     def read_value(m: RunMeasures) -> float | None:
         fault = [s for s in m.samples if s.phase == "fault"]
-        injected = _list_injected_samples(m)
-        late = injected[len(fault) // 2 :] or injected[len(injected) // 2 :]  # a revert may outlast a short fault
-        values = [v for s in late if (v := getattr(s, field)) is not None]
+        injected_samples = _list_injected_samples(m)
+        late_samples = (
+            injected_samples[len(fault) // 2 :] or injected_samples[len(injected_samples) // 2 :]
+        )  # a revert may outlast a short fault
+        values = [v for s in late_samples if (v := getattr(s, field)) is not None]
         return pick(values) if values else None
 
     return read_value
@@ -157,8 +159,8 @@ def _build_last_reader(field: str) -> Callable[[RunMeasures], float | None]:
 
 def _find_longest_move(m: RunMeasures) -> float | None:
     """Return the longest move that began with the fault or later; balancing goes on after the revert."""
-    later = [s for s in m.samples if s.phase != "baseline" and s.moving_s is not None]
-    by_operators = [min(s.moving_s or 0.0, s.t - later[0].t) for s in later]
+    later_samples = [s for s in m.samples if s.phase != "baseline" and s.moving_s is not None]
+    by_operators = [min(s.moving_s or 0.0, s.t - later_samples[0].t) for s in later_samples]
     return max([*by_operators, *_list_placement_changes(m.samples)], default=None)
 
 
@@ -179,8 +181,8 @@ def _list_placement_changes(samples: Sequence[Sample]) -> list[float]:
 
 
 def _find_worst_level(m: RunMeasures) -> str | None:
-    seen = [s.level for s in m.samples if s.phase == "fault" and s.level in _LEVEL_ORDER]
-    return max(seen, key=_LEVEL_ORDER.index) if seen else None
+    seen_levels = [s.level for s in m.samples if s.phase == "fault" and s.level in _LEVEL_ORDER]
+    return max(seen_levels, key=_LEVEL_ORDER.index) if seen_levels else None
 
 
 def _build_steps_reader(
@@ -190,8 +192,8 @@ def _build_steps_reader(
 
     def read_steps(m: RunMeasures) -> float | None:
         values = [read_load(load) for load in m.loads if load.percent is not None]
-        measured = [v for v in values if v is not None]
-        return pick(measured) if measured and len(measured) == len(values) else None
+        measured_values = [v for v in values if v is not None]
+        return pick(measured_values) if measured_values and len(measured_values) == len(values) else None
 
     return read_steps
 
@@ -341,9 +343,9 @@ class Criterion:
         stalled_s = _find_deciding_stall(measures)
         if metric.read_stall is not None and stalled_s:
             value = metric.read_stall(stalled_s)
-            how = f"{metric.help}; the console's own reads stalled for {stalled_s:.0f} s"
+            explanation = f"{metric.help}; the console's own reads stalled for {stalled_s:.0f} s"
             return CriterionVerdict(
-                str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), how
+                str(self), _format_value(value, metric.unit), _compare(value, self.op, self.value), explanation
             )
         actual = metric.read_value(measures)
         meaning = metric.explain(measures) if metric.explain else metric.help
@@ -364,10 +366,14 @@ class Criterion:
         if measures.store_fault_s is not None and measures.store_fault_s < MAX_ELECTION_S:
             return f"PD needs up to {MAX_ELECTION_S:g} s to learn of lost leaders, and the fault was shorter"
         for sample in list_decisive(measures):
-            covered = sample.coverage_percent
-            outdated = sample.outdated_percent
-            if covered is not None and outdated and not _compare(covered - outdated, self.op, self.value):
-                return f"PD still counted the leaders of {outdated:.0f}% of the regions on lost stores"
+            covered_percent = sample.coverage_percent
+            outdated_percent = sample.outdated_percent
+            if (
+                covered_percent is not None
+                and outdated_percent
+                and not _compare(covered_percent - outdated_percent, self.op, self.value)
+            ):
+                return f"PD still counted the leaders of {outdated_percent:.0f}% of the regions on lost stores"
         return ""
 
 
@@ -378,8 +384,8 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
 
 def is_load_heard(samples: Sequence[Sample]) -> bool:
     """Return whether a load generator has told its own count, which is the best source on what clients felt."""
-    counted = [sample.counted_by for sample in samples if sample.ops is not None]
-    return bool(counted) and all(counted_by == "client" for counted_by in counted)
+    counting_sources = [sample.counted_by for sample in samples if sample.ops is not None]
+    return bool(counting_sources) and all(counted_by == "client" for counted_by in counting_sources)
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:
@@ -403,8 +409,8 @@ def parse_criterion(text: str) -> Criterion:
             raise CriterionError(f"{text!r}: a level is one of {', '.join(_LEVEL_ORDER)}")
         return Criterion(metric, match["op"], match["value"].upper())
     if unit != CRITERION_METRICS[metric].unit:
-        wanted = CRITERION_METRICS[metric].unit or "no unit"
-        raise CriterionError(f"{text!r}: {metric} is measured in {wanted}")
+        wanted_unit = CRITERION_METRICS[metric].unit or "no unit"
+        raise CriterionError(f"{text!r}: {metric} is measured in {wanted_unit}")
     try:
         return Criterion(metric, match["op"], float(match["value"]))
     except ValueError as error:
@@ -418,9 +424,15 @@ def list_oracles(texts: Iterable[str]) -> tuple[Oracle, ...]:
 
 
 def _compare(actual: float | str, op: str, limit: float | str) -> bool:
-    left: float = _LEVEL_ORDER.index(actual) if isinstance(actual, str) else actual
+    actual_value: float = _LEVEL_ORDER.index(actual) if isinstance(actual, str) else actual
     right: float = _LEVEL_ORDER.index(limit) if isinstance(limit, str) else limit
-    return {"<": left < right, "<=": left <= right, ">": left > right, ">=": left >= right, "=": left == right}[op]
+    return {
+        "<": actual_value < right,
+        "<=": actual_value <= right,
+        ">": actual_value > right,
+        ">=": actual_value >= right,
+        "=": actual_value == right,
+    }[op]
 
 
 def _format_value(value: float | str, unit: str) -> str:

@@ -165,10 +165,12 @@ class PromptFields:
 
     def _find_fields(self, pattern: str, keep: bool = False) -> list[PromptField]:
         """Return the fields whose whole name matches, in any letter case."""
-        found = [f for f in self._fields if f.lines and re.fullmatch(pattern, re.sub("[_-]", " ", f.name.lower()))]
-        for one in found:
+        matching_fields = [
+            f for f in self._fields if f.lines and re.fullmatch(pattern, re.sub("[_-]", " ", f.name.lower()))
+        ]
+        for one in matching_fields:
             one.used = one.used or not keep
-        return found
+        return matching_fields
 
     def find_text(self, pattern: str, *, keep: bool = False) -> str:
         """Return the text of the fields of such a name.
@@ -185,14 +187,14 @@ class PromptFields:
 
     def list_unused(self) -> list[str]:
         """Return the lines that belong to no field that was asked for, each after the name of its heading."""
-        used = [f for f in self._fields if f.used]
-        taken = {line for f in used for line in (*f.lines, f"{f.name}:", f"{f.name}: {f.lines[0]}")}
-        unused = []
+        used_fields = [f for f in self._fields if f.used]
+        taken_lines = {line for f in used_fields for line in (*f.lines, f"{f.name}:", f"{f.name}: {f.lines[0]}")}
+        unused_fields = []
         for heading in (f for f in self._fields if f.heading is None and not f.used):
-            parts = (part for line in heading.lines if line not in taken for part in _NEXT_LABEL.split(line))
-            if rest := "; ".join(part for part in parts if part not in taken):
-                unused.append(f"{heading.name}: {rest}" if heading.name else rest)
-        return unused
+            parts = (part for line in heading.lines if line not in taken_lines for part in _NEXT_LABEL.split(line))
+            if remaining_text := "; ".join(part for part in parts if part not in taken_lines):
+                unused_fields.append(f"{heading.name}: {remaining_text}" if heading.name else remaining_text)
+        return unused_fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,8 +213,10 @@ def draft_experiment(text: str) -> ExperimentDraft:
     prompt = PromptFields(text)
     own_block = _read_required_fields(prompt, " ".join(text[:50_000].split()))
     kind = _find_kind(prompt)
-    derived = {name: value for name, value in _derive_fields(own_block, kind).items() if own_block[name] == FILL_IN}
-    own_block |= derived
+    derived_fields = {
+        name: value for name, value in _derive_fields(own_block, kind).items() if own_block[name] == FILL_IN
+    }
+    own_block |= derived_fields
     gaps = [f"{name}: {REQUIRED_FIELDS[name]}" for name in REQUIRED_FIELDS if own_block[name] == FILL_IN]
     own_block |= {name: value for name, value in _read_optional_fields(prompt, gaps).items() if value}
     if kind is None:
@@ -227,14 +231,16 @@ def draft_experiment(text: str) -> ExperimentDraft:
     task_text = task[1] if task else ""
     title = prompt.title or task_text[:1].upper() + task_text[1:]
     title = title or (f"{kind} on {arguments['target']}" if FILL_IN not in arguments.values() else "")
-    stated = [prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)]
+    stated_texts = [
+        prompt.find_text(name) for name in (r".*(context|background).*", r".*objective.*", _INJECTION_FIELD)
+    ]
     outputs = [entry for entry in prompt.list_entries("expected output") if not _FIGURE_PATTERN.search(entry)]
-    unused = list(prompt.list_unused())
+    unused_fields = list(prompt.list_unused())
     if outputs:
-        unused.append(f"Expected output: {'; '.join(outputs)}")
+        unused_fields.append(f"Expected output: {'; '.join(outputs)}")
     data = {
         "title": clean_line(title, 200) or FILL_IN,
-        "description": "\n".join(clean_line(part, 2000) for part in (*stated, *unused) if part) or FILL_IN,
+        "description": "\n".join(clean_line(part, 2000) for part in (*stated_texts, *unused_fields) if part) or FILL_IN,
         "configuration": {},
         "method": [build_action(f"{kind or 'inject'}-it", "inject", arguments)],
         "rollbacks": [build_action("put-everything-back", "revert_all")],
@@ -244,29 +250,29 @@ def draft_experiment(text: str) -> ExperimentDraft:
     gaps += [f"{name}: missing: a sentence" for name in ("title", "description") if data[name] == FILL_IN]
     notes = tuple(
         f"in the description, and checked only where the file has a field for it: {clean_line(part, 100)}"
-        for part in unused
+        for part in unused_fields
     )
-    notes += tuple(f"{name}: not stated, so it follows from the fault and its target" for name in derived)
+    notes += tuple(f"{name}: not stated, so it follows from the fault and its target" for name in derived_fields)
     return ExperimentDraft(data, tuple(gaps), notes)
 
 
 def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any]:
     """Return the fields that follow from others: the type of a fault that changes no data, and the smallest radius."""
-    derived: dict[str, Any] = {}
+    derived_fields: dict[str, Any] = {}
     if kind is not None and FAULTS[kind].family in _INFRASTRUCTURE_FAMILIES:
-        derived["experiment_type"] = "Infrastructure"
+        derived_fields["experiment_type"] = "Infrastructure"
     if own_block["target_component"] not in (FILL_IN, "n-2"):
-        derived["blast_radius"] = {"max_targets": 1}
-    return derived
+        derived_fields["blast_radius"] = {"max_targets": 1}
+    return derived_fields
 
 
 def _read_required_fields(prompt: PromptFields, whole: str) -> dict[str, Any]:
     """Return the required fields of the console's block, FILL IN where the request is silent."""
-    stated = _HYPOTHESIS_PATTERN.search(whole)
-    hypothesis = prompt.find_text("hypothesis").strip('"') or (stated[0] if stated else "")
+    match = _HYPOTHESIS_PATTERN.search(whole)
+    hypothesis = prompt.find_text("hypothesis").strip('"') or (match[0] if match else "")
     environment = prompt.find_text(r"(\w+ )?environment") or " ".join(find_in_sentences("environment", prompt.text))
     limit = _find_target_count(prompt, whole)
-    found = {
+    stated_fields = {
         "experiment_type": _find_choice(prompt.find_text("(experiment )?type"), EXPERIMENT_TYPES),
         "target_component": _find_target(prompt),
         "hypothesis": hypothesis and f"{clean_line(hypothesis, 1000).strip(' .')}.",
@@ -275,7 +281,7 @@ def _read_required_fields(prompt: PromptFields, whole: str) -> dict[str, Any]:
         "duration": _find_duration(prompt, whole),
         "rollback_plan": prompt.list_entries(r"rollback( \w+)?"),
     }
-    return {"name": EXTENSION_NAME, "version": 1, **{name: value or FILL_IN for name, value in found.items()}}
+    return {"name": EXTENSION_NAME, "version": 1, **{name: value or FILL_IN for name, value in stated_fields.items()}}
 
 
 def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, Any]:
@@ -296,17 +302,20 @@ def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, An
 
     aborts = [entry for entry in prompt.list_entries(r"abort( \w+)?") if entry != DEFAULT_ABORT]
     aborts = aborts or find_in_sentences("abort", prompt.text)
-    early = [entry for entry in aborts if not _AFTER_RESTORE.search(entry)]
-    late = [_AFTER_RESTORE.sub("", entry) for entry in aborts if entry not in early]
-    late += prompt.list_entries("abort after the restore if")
+    early_aborts = [entry for entry in aborts if not _AFTER_RESTORE.search(entry)]
+    late_aborts = [_AFTER_RESTORE.sub("", entry) for entry in aborts if entry not in early_aborts]
+    late_aborts += prompt.list_entries("abort after the restore if")
     outputs = [entry for entry in prompt.list_entries("expected output") if _FIGURE_PATTERN.search(entry)]
     expected = prompt.list_entries("success criteria") or outputs
     expected = expected or find_in_sentences("expectation", prompt.text)
     on_call = prompt.find_text("on call( contact)?").strip(" .")
     return {
         "abort_if": [
-            *parse_all("abort_if", early, abort_conditions.parse_condition),
-            *({"if": c, "phase": RESTORE_PHASE} for c in parse_all("abort_if", late, abort_conditions.parse_condition)),
+            *parse_all("abort_if", early_aborts, abort_conditions.parse_condition),
+            *(
+                {"if": c, "phase": RESTORE_PHASE}
+                for c in parse_all("abort_if", late_aborts, abort_conditions.parse_condition)
+            ),
         ],
         "success_criteria": parse_all("success_criteria", expected, criteria.parse_criterion),
         "on_call": "" if on_call == NOBODY_ON_CALL else clean_line(on_call, 300),
@@ -331,8 +340,11 @@ def _find_params(kind: str, text: str) -> dict[str, int]:
     """Return the strength of the fault, if the text has exactly one figure in the unit of its first parameter."""
     for param in FAULTS[kind].params[:1]:
         unit = re.escape(param.unit.partition(" ")[0])
-        if unit not in ("", "s") and len(found := set(re.findall(rf"(?<![\w.,])(\d{{1,6}}) ?{unit}(?!\w)", text))) == 1:
-            return {param.name: int(found.pop())}
+        if (
+            unit not in ("", "s")
+            and len(numbers := set(re.findall(rf"(?<![\w.,])(\d{{1,6}}) ?{unit}(?!\w)", text))) == 1
+        ):
+            return {param.name: int(numbers.pop())}
     return {}
 
 
@@ -361,10 +373,10 @@ def _find_choice(text: str, choices: tuple[str, ...]) -> str:
 
 def _find_duration(prompt: PromptFields, whole: str) -> float | None:
     """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
-    lasting = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(whole))
-    stated = prompt.find_text(r"(\w+ )?duration")
-    first_lasting = lasting[0] if lasting else ""
-    texts = [stated] if stated else [prompt.find_text(_INJECTION_FIELD), first_lasting]
+    duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(whole))
+    stated_duration = prompt.find_text(r"(\w+ )?duration")
+    first_lasting = duration_match[0] if duration_match else ""
+    texts = [stated_duration] if stated_duration else [prompt.find_text(_INJECTION_FIELD), first_lasting]
     times = (_SECONDS_PATTERN.search(_write_times_in_digits(text)) for text in texts)
     return next((_to_seconds(time) for time in times if time), None)
 
@@ -395,14 +407,14 @@ def _find_target(prompt: PromptFields) -> str:
     spoken = _BUSIEST_PATTERN.sub("hottest store", text.lower()).replace(
         " the ", " "
     )  # `the store with the most leaders`
-    named = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
-    if not named and not component:
-        named = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
-    if named:
-        return max(named, key=len)
+    named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r, spoken) >= 0]
+    if not named_roles and not component:
+        named_roles = [r for r in ROLES_BY_SELECTOR if _find_word(r.replace("-", " "), spoken) >= 0]
+    if named_roles:
+        return max(named_roles, key=len)
     return component[0].lower().replace("-", "") if component else ""
 
 
 def _find_word(word: str, text: str) -> int:
-    found = re.search(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text)
-    return found.start() if found else -1
+    match = re.search(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text)
+    return match.start() if match else -1

@@ -70,9 +70,9 @@ class FileHypothesis:
         state = self._state.hypothesis[AFTER_METHOD]
         if not self._runtime.asks_after or not self._injects or (state is not None and state.met):
             return []
-        why = await self._evaluate_once(AFTER_METHOD)
-        self._state.deviated = "; ".join(why)
-        return why
+        reason = await self._evaluate_once(AFTER_METHOD)
+        self._state.deviated = "; ".join(reason)
+        return reason
 
     async def _evaluate_once(self, when: int) -> list[str]:
         words = ("before", "after")[when]
@@ -111,14 +111,14 @@ class FileRollbacks:
         state = self._state
         strategy = state.experiment.runtime.rollbacks
         steps = state.experiment.rollbacks
-        untouched = state.refusal is not None and state.began is None
-        if not state.hypothesis_due or untouched:
+        is_untouched = state.refusal is not None and state.began is None
+        if not state.hypothesis_due or is_untouched:
             return
         always = "; the injected faults are reverted in any case" if state.injections else ""
         if not must_play(strategy, state.toolkit_status, bool(state.deviated)):
             if steps or strategy != "default":
-                why = f"the file's own rollbacks are not played: strategy {strategy}, {state.toolkit_status}"
-                self._mark("rollbacks", f"{why}{'' if state.deviated else ', not deviated'}{always}")
+                reason = f"the file's own rollbacks are not played: strategy {strategy}, {state.toolkit_status}"
+                self._mark("rollbacks", f"{reason}{'' if state.deviated else ', not deviated'}{always}")
             return
         await self._apply_controls("before")
         for step in steps:

@@ -59,10 +59,10 @@ def find_blast_radius(state: RunState) -> tuple[tuple[str, ...], tuple[str, ...]
 
     If the file's own actions are the fault, its target is the intended component.
     """
-    intended = tuple(sorted({i.component for i in state.injections}))
-    if not intended and state.began is not None:
-        intended = (state.experiment.target,)
-    return intended, tuple(sorted({c for i in state.incidents.values() for c in i.components}))
+    intended_components = tuple(sorted({i.component for i in state.injections}))
+    if not intended_components and state.began is not None:
+        intended_components = (state.experiment.target,)
+    return intended_components, tuple(sorted({c for i in state.incidents.values() for c in i.components}))
 
 
 def describe_blast_radius(state: RunState) -> str:
@@ -99,21 +99,21 @@ def _evaluate_canary(state: RunState, ending: RunEnding | None) -> _GateVerdict:
         return True, f"not checked: {state.unchecked}"
     if ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
-    written = state.began is not None and state.canary[0] is None
-    return state.canary[0], "records are written, to be read back at the end" if written else state.canary[1]
+    is_canary_written = state.began is not None and state.canary[0] is None
+    return state.canary[0], "records are written, to be read back at the end" if is_canary_written else state.canary[1]
 
 
 def _evaluate_hypothesis(
     state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding | None
 ) -> _GateVerdict:
-    held = sum(v.passed is True for v in verdicts)
+    held_count = sum(v.passed is True for v in verdicts)
     if ending is not None:
-        counted = f"{held} of {len(verdicts)} criteria held" if verdicts else "judged on steady state alone"
-        tested = state.began is not None or not state.experiment.breaks
-        return tested and not ending.stopped, ending.stopped or counted
+        criteria_text = f"{held_count} of {len(verdicts)} criteria held" if verdicts else "judged on steady state alone"
+        is_tested = state.began is not None or not state.experiment.breaks
+        return is_tested and not ending.stopped, ending.stopped or criteria_text
     if state.began is None:
         return None, "nothing is injected yet"
-    return None, f"{held} of {len(verdicts)} criteria hold so far" if verdicts else "judged on steady state alone"
+    return None, f"{held_count} of {len(verdicts)} criteria hold so far" if verdicts else "judged on steady state alone"
 
 
 def _evaluate_measurement(state: RunState, ending: RunEnding | None) -> _GateVerdict:
@@ -122,19 +122,22 @@ def _evaluate_measurement(state: RunState, ending: RunEnding | None) -> _GateVer
             # A method that changes nothing has nothing to measure; one that never began was not measured.
             harmless = not state.experiment.breaks and not ending.stopped
             return harmless or None, "not measured: nothing was injected"
-        during = any(s.phase == "fault" for s in state.samples)
-        return during, f"{len(state.samples)} samples of every component; {describe_blast_radius(state)}"
+        has_fault_phase = any(s.phase == "fault" for s in state.samples)
+        return has_fault_phase, f"{len(state.samples)} samples of every component; {describe_blast_radius(state)}"
     intended, deviated = find_blast_radius(state)
     if not intended:
         return None, "nothing is injected yet"
-    unintended = [c for c in deviated if c not in intended]
-    more = f"; beyond that {', '.join(unintended)}" if unintended else ""
-    return True, f"intended {', '.join(intended)}; deviates {', '.join(deviated) or 'nothing yet'}{more}"
+    unintended_components = [c for c in deviated if c not in intended]
+    detail = f"; beyond that {', '.join(unintended_components)}" if unintended_components else ""
+    return True, f"intended {', '.join(intended)}; deviates {', '.join(deviated) or 'nothing yet'}{detail}"
 
 
 def _evaluate_safety(ending: RunEnding | None) -> _GateVerdict:
     if ending is None:
         return None, "the labels of all touched containers are read again at the end"
     production = [e for e in ending.environments if e.lower() in ("production", "prod")]
-    named = sorted(e for e in ending.environments if e != "none")
-    return not production, f"environment labels of the containers: {', '.join(named) or 'none says production'}"
+    named_environments = sorted(e for e in ending.environments if e != "none")
+    return (
+        not production,
+        f"environment labels of the containers: {', '.join(named_environments) or 'none says production'}",
+    )

@@ -66,10 +66,10 @@ def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintende
 
 def advise_on_outage(samples: Sequence[Sample]) -> list[str]:
     """Return what shortens the outage that these samples show, or an empty list."""
-    found = find_outage(samples)
-    if found is None:
+    outage = find_outage(samples)
+    if outage is None:
         return []
-    return [_get_advice_table(found)["throughput_min" if found.none_s >= MIN_OUTAGE_S else "throughput"]]
+    return [_get_advice_table(outage)["throughput_min" if outage.none_s >= MIN_OUTAGE_S else "throughput"]]
 
 
 def _get_advice_table(found: RunOutage | None) -> dict[str, str]:
@@ -84,10 +84,10 @@ def _advise_on_run_outage(state: RunState, given: Sequence[str]) -> list[str]:
     if not recommendations:
         return []
     has_criterion = any(c.split()[0].startswith("throughput") for c in state.experiment.criteria)
-    more = (
+    criterion_advice = (
         [] if has_criterion else ["say how much may be lost: no success criterion limits throughput or throughput_min"]
     )
-    return [*(r for r in recommendations if r not in given), *more]
+    return [*(r for r in recommendations if r not in given), *criterion_advice]
 
 
 def _advise_on_crashes(state: RunState) -> list[str]:

@@ -56,22 +56,22 @@ def mark_peaks(steps: Sequence[Step | None]) -> tuple[list[Step | None], dict[in
     shares = [n for n, s in enumerate(steps) if s is not None and s.percent is not None]
     if not shares:
         return list(steps), {}
-    marked: list[Step | None] = []
+    marked_steps: list[Step | None] = []
     wrong: dict[int, str] = {}
-    measured = False
+    is_measured = False
     open_step = ""
     for n, step in enumerate(steps):
         if step is not None and n < shares[-1] and _is_unthrottled(step):
             step = replace(step, peak=True)
-            measured = True
-        if n in shares and not measured:
+            is_measured = True
+        if n in shares and not is_measured:
             wrong[n] = f"no peak is measured before it: an {OVERLOAD_KIND} step without a rate comes first"
         elif n in shares and open_step:
             wrong[n] = f"{open_step!r} is still in effect: a revert_all step must come between"
         if step is not None and (step.reverts or step.injects) and not step.reverted_kind:
             open_step = "" if step.reverts else step.name
-        marked.append(step)
-    return marked, wrong
+        marked_steps.append(step)
+    return marked_steps, wrong
 
 
 def _is_unthrottled(step: Step) -> bool:
@@ -104,24 +104,24 @@ class LoadMeter:
             if newest is None or newest.at < self._since or _REQUEST_COUNT not in newest.values:
                 continue
             first, last = self._metrics_by_store.get(name, (newest, newest))
-            restarted = first.values.get(_START_TIME) != newest.values.get(_START_TIME)
-            if restarted or newest.values[_REQUEST_COUNT] < last.values[_REQUEST_COUNT]:
+            has_restarted = first.values.get(_START_TIME) != newest.values.get(_START_TIME)
+            if has_restarted or newest.values[_REQUEST_COUNT] < last.values[_REQUEST_COUNT]:
                 first = newest  # a restarted store counts from zero
             self._metrics_by_store[name] = (first, newest)
 
     def find_missing(self, cluster: Cluster) -> str:
         """Return which measurement is missing; empty if none is."""
-        serving = list_serving_stores(cluster)
-        none = [n for n in serving if n not in self._metrics_by_store and not _has_request_count(cluster, n)]
-        if none or not serving:
+        serving_stores = list_serving_stores(cluster)
+        none = [n for n in serving_stores if n not in self._metrics_by_store and not _has_request_count(cluster, n)]
+        if none or not serving_stores:
             return f"no count of requests is served by {', '.join(none) or 'any store'}"
-        few = [
+        undersampled_stores = [
             n
-            for n in serving
+            for n in serving_stores
             if n not in self._metrics_by_store or self._metrics_by_store[n][0].at >= self._metrics_by_store[n][1].at
         ]
-        if few:
-            return f"{', '.join(few)} did not report a request count twice"
+        if undersampled_stores:
+            return f"{', '.join(undersampled_stores)} did not report a request count twice"
         return "" if self._list_intervals(cluster) else "the watched client printed no interval"
 
     def measure_requests(self, cluster: Cluster) -> float:
@@ -135,10 +135,10 @@ class LoadMeter:
         count = sum(i.count for i in intervals)
         errors = sum(i.errors for i in intervals)
         spent = sum(i.count * i.mean_us for i in intervals if i.mean_us is not None)
-        timed = sum(i.count for i in intervals if i.mean_us is not None)
+        timed_count = sum(i.count for i in intervals if i.mean_us is not None)
         return ClientMeasures(
             count / sum(i.seconds for i in intervals),
-            spent / timed / 1000 if timed else None,
+            spent / timed_count / 1000 if timed_count else None,
             100 * errors / (count + errors) if count + errors else None,
         )
 
@@ -194,14 +194,14 @@ class LoadRamp:
         if not await self._wait_until_measured():
             return False
         cluster = self._cluster()
-        alone = self._meter.measure_client(cluster).ops
+        client_ops = self._meter.measure_client(cluster).ops
         requests = self._meter.measure_requests(cluster)
-        if alone <= 0 or requests <= 0:
+        if client_ops <= 0 or requests <= 0:
             raise LoadNotMeasuredError(
                 "the watched client completes no operations, so the requests per operation are unknown"
             )
-        self._client_ops = alone
-        self._requests_per_operation = requests / alone
+        self._client_ops = client_ops
+        self._requests_per_operation = requests / client_ops
         return True
 
     def choose_rate(self, step: Step) -> float:
@@ -216,14 +216,14 @@ class LoadRamp:
         if not await self._wait_until_measured():
             return None
         cluster = self._cluster()
-        reached = self._meter.measure_requests(cluster) / self._requests_per_operation
+        reached_ops = self._meter.measure_requests(cluster) / self._requests_per_operation
         client = self._meter.measure_client(cluster)
         if step.peak:
-            if reached <= 0:
+            if reached_ops <= 0:
                 raise LoadNotMeasuredError("the stores answered no requests")
-            self._peak = reached
-        offered = None if step.peak else self._offered
-        load = MeasuredLoad(step.name, step.percent, offered, reached, client.latency_ms, client.errors_percent)
+            self._peak = reached_ops
+        offered_ops = None if step.peak else self._offered
+        load = MeasuredLoad(step.name, step.percent, offered_ops, reached_ops, client.latency_ms, client.errors_percent)
         self._loads.append(load)
         return load
 

@@ -40,7 +40,7 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
     before = criteria.measure_baseline(samples)
     if not before or not criteria.is_counted_by_client(samples):
         return None
-    none = low = lost = gap = longest_gap = 0.0
+    none = low = lost_ops = gap = longest_gap = 0.0
     intervals = list[Interval]()
     for a, b in pairwise(s for s in samples if s.phase != "baseline" and s.ops is not None):
         ops = a.ops or 0.0
@@ -50,9 +50,9 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
         intervals.append(Interval(b.t, seconds, round(ops * seconds), ops, mean_us=None, errors=0, p99_us=None))
         if ops < MAX_LOW_SHARE * before:
             low = low + seconds
-            lost = lost + (before - ops) * seconds
+            lost_ops = lost_ops + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
-    return RunOutage(none, low, lost, before, measure_load_stall(intervals, before).longest_s, longest_gap)
+    return RunOutage(none, low, lost_ops, before, measure_load_stall(intervals, before).longest_s, longest_gap)
 
 
 def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
@@ -75,31 +75,31 @@ def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
 
 def find_outage(samples: Sequence[Sample]) -> RunOutage | None:
     """Return the outage of a run; None if its throughput never fell below half of the baseline."""
-    found = measure_outage(samples)
-    return found if found is not None and found.low_s >= MIN_OUTAGE_S else None
+    outage = measure_outage(samples)
+    return outage if outage is not None and outage.low_s >= MIN_OUTAGE_S else None
 
 
 def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     """Return the seconds of the longest outage, None if it was not measured, and the sentence that stands beside the
     verdict. The sentence is empty if nothing was injected, or if throughput stayed above half of the baseline."""
-    later = [s.ops for s in samples if s.phase != "baseline"]
-    found = measure_outage(samples)
-    if found is None or (all(ops is None for ops in later) and not found.is_by_reads):
-        return None, _describe_unmeasured(samples) if later else ""
+    later_ops = [s.ops for s in samples if s.phase != "baseline"]
+    outage = measure_outage(samples)
+    if outage is None or (all(ops is None for ops in later_ops) and not outage.is_by_reads):
+        return None, _describe_unmeasured(samples) if later_ops else ""
     sentence = ""
-    if round(found.longest_s) > round(found.longest_gap_s):
-        sentence = f"The longest outage lasted {found.longest_s:.0f} s"
-        if found.longest_gap_s >= MIN_OUTAGE_S:
-            sentence += f"; nothing was served for {found.longest_gap_s:.0f} s at a stretch"
-    elif found.longest_s >= MIN_OUTAGE_S:
-        total = f" at a stretch, {found.none_s:.0f} s in all" if round(found.none_s) > round(found.longest_s) else ""
-        what = "The console's own reads stalled" if found.is_by_reads else "Nothing was served"
-        sentence = f"{what} for {found.longest_s:.0f} s{total}"
-        if found.low_s > 2 * found.none_s:
-            sentence += f", and less than half of the baseline for {found.low_s:.0f} s"
-    elif found.low_s >= MIN_OUTAGE_S:
-        sentence = f"Throughput was below half of the baseline for {found.low_s:.0f} s"
-    return round(found.longest_s, 1), sentence
+    if round(outage.longest_s) > round(outage.longest_gap_s):
+        sentence = f"The longest outage lasted {outage.longest_s:.0f} s"
+        if outage.longest_gap_s >= MIN_OUTAGE_S:
+            sentence += f"; nothing was served for {outage.longest_gap_s:.0f} s at a stretch"
+    elif outage.longest_s >= MIN_OUTAGE_S:
+        total = f" at a stretch, {outage.none_s:.0f} s in all" if round(outage.none_s) > round(outage.longest_s) else ""
+        subject = "The console's own reads stalled" if outage.is_by_reads else "Nothing was served"
+        sentence = f"{subject} for {outage.longest_s:.0f} s{total}"
+        if outage.low_s > 2 * outage.none_s:
+            sentence += f", and less than half of the baseline for {outage.low_s:.0f} s"
+    elif outage.low_s >= MIN_OUTAGE_S:
+        sentence = f"Throughput was below half of the baseline for {outage.low_s:.0f} s"
+    return round(outage.longest_s, 1), sentence
 
 
 def _describe_unmeasured(samples: Sequence[Sample]) -> str:
@@ -112,16 +112,16 @@ def _describe_unmeasured(samples: Sequence[Sample]) -> str:
 
 def describe_outage(samples: Sequence[Sample]) -> list[str]:
     """Return one line about the outage in a list, or an empty list."""
-    found = find_outage(samples)
-    if found is None:
+    outage = find_outage(samples)
+    if outage is None:
         return []
-    if found.is_by_reads:
-        return [f"the console's own reads stalled for {found.none_s:.0f} s; clients' operations were not counted"]
+    if outage.is_by_reads:
+        return [f"the console's own reads stalled for {outage.none_s:.0f} s; clients' operations were not counted"]
     cost = (
-        f"about {format_number(float(round(found.lost)))} operations lost against a baseline of "
-        f"{format_number(found.baseline)} ops/s"
+        f"about {format_number(float(round(outage.lost)))} operations lost against a baseline of "
+        f"{format_number(outage.baseline)} ops/s"
     )
-    if found.none_s >= MIN_OUTAGE_S:
-        more = f", and {found.low_s:.0f} s below half of the baseline in all" if found.low_s > found.none_s else ""
-        return [f"nothing was served for {found.none_s:.0f} s (0 ops/s){more}: {cost}"]
-    return [f"throughput was below half of the baseline for {found.low_s:.0f} s: {cost}"]
+    if outage.none_s >= MIN_OUTAGE_S:
+        detail = f", and {outage.low_s:.0f} s below half of the baseline in all" if outage.low_s > outage.none_s else ""
+        return [f"nothing was served for {outage.none_s:.0f} s (0 ops/s){detail}: {cost}"]
+    return [f"throughput was below half of the baseline for {outage.low_s:.0f} s: {cost}"]

@@ -56,14 +56,14 @@ def list_proxies(data: Any) -> list[tuple[str, Any]]:
     """Return Toxiproxy's proxies with their paths: of a configuration file, an answer of its interface, or a single
     proxy. Empty if the document is anything else."""
     if isinstance(data, list):
-        found = [(str(n), proxy) for n, proxy in enumerate(data)]
+        proxies = [(str(n), proxy) for n, proxy in enumerate(data)]
     elif isinstance(read_mapping(data).get("proxies"), list):
-        found = [(f"proxies/{n}", proxy) for n, proxy in enumerate(data["proxies"])]
+        proxies = [(f"proxies/{n}", proxy) for n, proxy in enumerate(data["proxies"])]
     elif _is_proxy(data):
-        found = [("", data)]
+        proxies = [("", data)]
     else:
-        found = [(str(name), proxy) for name, proxy in read_mapping(data).items()]
-    return found if found and all(_is_proxy(proxy) for _, proxy in found) else []
+        proxies = [(str(name), proxy) for name, proxy in read_mapping(data).items()]
+    return proxies if proxies and all(_is_proxy(proxy) for _, proxy in proxies) else []
 
 
 def _is_proxy(data: Any) -> bool:
@@ -119,9 +119,9 @@ def select_experiment(documents: Sequence[FileDocument], what: str = "an experim
     """Return the only document. Raises ReadingError for several, for another tool's file, and for other data."""
     source = documents[0].source
     descriptions = (describe_content(document.data) for document in documents)
-    if other := next(filter(None, descriptions), ""):
+    if other_description := next(filter(None, descriptions), ""):
         raise OtherToolError(
-            f"{source}: this is a file of {other}, not {what} of this console; "
+            f"{source}: this is a file of {other_description}, not {what} of this console; "
             f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml` converts it"
         )
     if len(documents) > 1:
@@ -145,7 +145,7 @@ def read_documents(path: Path, what: str = "an experiment") -> list[FileDocument
 def parse_documents(raw: bytes, source: str, what: str = "an experiment") -> list[FileDocument]:
     """Parse every document in the bytes of a file. Raises ReadingError."""
     try:
-        decoded = _decode_documents(text_file.decode_text(raw, caps.EXPERIMENT_FILE))
+        decoded_documents = _decode_documents(text_file.decode_text(raw, caps.EXPERIMENT_FILE))
     except caps.ExcessError as error:
         raise ReadingError(f"{source}: {error}; too large for {what}") from error
     except yaml_text.YamlError as error:
@@ -153,7 +153,7 @@ def parse_documents(raw: bytes, source: str, what: str = "an experiment") -> lis
     except ValueError as error:
         raise ReadingError(f"{source}: {error}") from error
     documents = []
-    for data, node in decoded or [(None, None)]:
+    for data, node in decoded_documents or [(None, None)]:
         lines: dict[str, int] = {}
         if node is not None:
             _note_lines(node, "", lines)
@@ -219,11 +219,11 @@ def add_complaints(
     """Return the result of `check_experiment` with Chaos Toolkit's complaints about the same file (path of a field,
     message) added, except for fields that already have a problem."""
     own_problems = [] if isinstance(checked, Experiment) else list(checked)
-    named = [p.field for p in own_problems]
+    named_fields = [p.field for p in own_problems]
     toolkit_problems = [
         FileProblem(document.locate_field(path), path or "file", message)
         for path, message in complaints
-        if not any(_is_nested(path, field) for field in named)
+        if not any(_is_nested(path, field) for field in named_fields)
     ]
     return sort_by_line([*own_problems, *toolkit_problems]) if own_problems or toolkit_problems else checked
 

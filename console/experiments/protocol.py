@@ -55,15 +55,15 @@ class Execution:
 
     async def run(self) -> RunState:
         """Run all phases. Injections are reverted whatever happens, also after a cancellation."""
-        completed = False
+        is_completed = False
         async with run_meanwhile("experiment samples", self._sample_repeatedly()):
             try:
                 is_ready = await self._apply_controls("experiment", "before") and await self._start_check()
                 if is_ready and await self._measure_baseline():
                     await self._run_fault_phase()
-                completed = True
+                is_completed = True
             finally:
-                await self._revert_and_recover(completed)
+                await self._revert_and_recover(is_completed)
         return self.state
 
     async def _revert_and_recover(self, completed: bool) -> None:
@@ -89,9 +89,9 @@ class Execution:
             await self._stop_check(state.check)
         if completed:
             await self._note_crashes()
-        ended = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
+        end_fields = {"status": state.toolkit_status, "deviated": bool(state.deviated)}
         try:
-            await self._context.apply_controls("experiment", "after", state=ended)
+            await self._context.apply_controls("experiment", "after", state=end_fields)
         except RuntimeError as error:
             state.minor_failures.append(f"controls after the experiment: {error}")
 
@@ -178,11 +178,11 @@ class Execution:
         if watch is None or self._stop.is_set():
             return
         self._watches[state.phase], tripped = watch.check_cluster(cluster)
-        why = self._find_abort_reason(tripped)
-        if why:
-            state.aborted = state.aborted or why
+        reason = self._find_abort_reason(tripped)
+        if reason:
+            state.aborted = state.aborted or reason
             state.limit = tripped is not None and tripped.condition.metric != MONITORING_METRIC
-            self._add_mark("aborted", why)
+            self._add_mark("aborted", reason)
             self._stop.set()
 
     def _find_abort_reason(self, tripped: abort_conditions.TrippedCondition | None) -> str:
@@ -194,8 +194,8 @@ class Execution:
     async def _wait_for(self, seconds: float) -> bool:
         """Wait for some seconds; return False if the run was stopped."""
         end = self._context.now() + seconds
-        while not self._stop.is_set() and (left := end - self._context.now()) > 0:
-            await self._context.sleep(min(left, POLL_S / 2))
+        while not self._stop.is_set() and (remaining_s := end - self._context.now()) > 0:
+            await self._context.sleep(min(remaining_s, POLL_S / 2))
         return not self._stop.is_set()
 
     # -- phases -----------------------------------------------------------------------------------------------------
@@ -299,13 +299,13 @@ class Execution:
         peaks = experiment.breaks and any(step.peak for step in experiment.method)
         if peaks and not await self._calibrate():
             return
-        asking = asyncio.create_task(self._file.evaluate_repeatedly()) if experiment.runtime.asks_during else None
+        probe_task = asyncio.create_task(self._file.evaluate_repeatedly()) if experiment.runtime.asks_during else None
         try:
             await self._run_method()
         finally:
-            if asking is not None:
-                asking.cancel()
-                await asyncio.gather(asking, return_exceptions=True)
+            if probe_task is not None:
+                probe_task.cancel()
+                await asyncio.gather(probe_task, return_exceptions=True)
 
     async def _run_method(self) -> None:
         """Run all steps with their controls, then wait for the rest of the fault's duration."""
@@ -368,9 +368,9 @@ class Execution:
         if not await self._apply_controls("activity", "before", step):
             return False
         begun = next(self.state.numbers), self._context.now()
-        done = await self._run_own_step(step)
-        self._record_activity(step, begun, self.state.marks[-1].message, done)
-        return await self._apply_controls("activity", "after", step, self.state.broken) and done
+        result = await self._run_own_step(step)
+        self._record_activity(step, begun, self.state.marks[-1].message, result)
+        return await self._apply_controls("activity", "after", step, self.state.broken) and result
 
     async def _run_own_step(self, step: Step) -> bool:
         if is_dry(step.raw, self._dry):
@@ -399,8 +399,8 @@ class Execution:
             self.state.reverted_at.setdefault(revert.injection, self._context.now())
         name = f"{step.name} ({step.reverted_kind})" if step.reverted_kind else step.name
         self._add_mark("reverted", f"{name}: {self.state.rollback.value}")
-        reverted = self.state.rollback is Outcome.COMPLETE
-        return reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
+        is_reverted = self.state.rollback is Outcome.COMPLETE
+        return is_reverted or self._report_failure(step.name, f"rollback {self.state.rollback.value}")
 
     async def _hold_step(self, step: Step) -> bool:
         """Wait as long as the step demands, and until a load step is measured."""
@@ -425,20 +425,20 @@ class Execution:
         )
         began = self._context.now()
         before = self._context.cluster()
-        done = await self._context.inject(request)
-        if isinstance(done, Refusal):
-            state.refusal = done
-            self._add_mark("refused", f"{step.name}: {done.code}: {done.reason}")
+        result = await self._context.inject(request)
+        if isinstance(result, Refusal):
+            state.refusal = result
+            self._add_mark("refused", f"{step.name}: {result.code}: {result.reason}")
             return False
-        state.injections += done
-        called = min((i.called for i in done if i.called is not None), default=began)
-        state.began = called if state.began is None else state.began
+        state.injections += result
+        called_at = min((i.called for i in result if i.called is not None), default=began)
+        state.began = called_at if state.began is None else state.began
         self._ramp.begin(SETTLE_S)
         if state.check is not None and state.experiment.stale_reads:
             self._context.set_stale_reads(True)
-        weight = describe_load(before, (i.component for i in done))
+        weight = describe_load(before, (i.component for i in result))
         until_then = f"; until then {weight}" if weight else ""
-        self._add_mark("injected", f"{step.kind} on {', '.join(i.component for i in done)}{until_then}")
+        self._add_mark("injected", f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")
         return True
 
     async def _revert(self) -> bool:
@@ -459,8 +459,8 @@ class Execution:
 
     def _describe_open_incidents(self) -> list[str]:
         """Return the diagnosis of each open incident: the cause may be none of the run's faults."""
-        found = (self._context.find_diagnosis(i.id) for i in self._context.list_incidents() if i.ended is None)
-        return [f"the diagnosis is {fault} of {component}" for fault, component, _ in filter(None, found)]
+        diagnoses = (self._context.find_diagnosis(i.id) for i in self._context.list_incidents() if i.ended is None)
+        return [f"the diagnosis is {fault} of {component}" for fault, component, _ in filter(None, diagnoses)]
 
     async def _recover(self) -> None:
         """Wait until the steady state has held for some samples.

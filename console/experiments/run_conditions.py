@@ -26,11 +26,11 @@ def describe_drift(samples: Sequence[Sample]) -> str | None:
     rates = [sample.ops for sample in samples if sample.ops is not None]
     if not rates:
         return None
-    earlier = median(rates[:EDGE_SAMPLES])
-    later = median(rates[-EDGE_SAMPLES:])
-    if max(earlier, later) <= MAX_RATE_RATIO * min(earlier, later):
+    earlier_rate = median(rates[:EDGE_SAMPLES])
+    later_rate = median(rates[-EDGE_SAMPLES:])
+    if max(earlier_rate, later_rate) <= MAX_RATE_RATIO * min(earlier_rate, later_rate):
         return None
-    return f"throughput went from {earlier:,.0f} to {later:,.0f} ops/s"
+    return f"throughput went from {earlier_rate:,.0f} to {later_rate:,.0f} ops/s"
 
 
 def describe_catch_up(samples: Sequence[Sample], load: Workload) -> str | None:

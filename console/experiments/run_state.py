@@ -108,11 +108,12 @@ def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect,
 
 
 def _count_lost_replicas(before: Cluster, under_fault: Cluster) -> tuple[int, int] | None:
-    lost = {h.name for h in evaluate_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
+    lost_stores = {h.name for h in evaluate_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
     first, last = (
-        [s.pd.regions or 0 for s in each.stores.values() if s.name in lost and s.pd] for each in (before, under_fault)
+        [s.pd.regions or 0 for s in each.stores.values() if s.name in lost_stores and s.pd]
+        for each in (before, under_fault)
     )
-    return (sum(first), sum(last)) if lost and len(last) == len(lost) else None
+    return (sum(first), sum(last)) if lost_stores and len(last) == len(lost_stores) else None
 
 
 def _measure_use(store: Store | None) -> StoreUse:
@@ -249,14 +250,14 @@ class RunState:
     def list_ordered_ends(self) -> list[OrderedEnd]:
         """Return when the faults of this run may end processes: each from its call until its revert is verified."""
         put_back = next((mark.t for mark in self.marks if mark.what == "put back"), math.inf)
-        ordered = []
+        ordered_ends = []
         for injection in self.injections:
-            called = injection.called or self.began or 0.0
+            called_at = injection.called or self.began or 0.0
             until = self.reverted_at.get(injection.id, put_back)
-            ordered += list_ordered_ends(injection, called, until)
+            ordered_ends += list_ordered_ends(injection, called_at, until)
         if self.revert_began is None:
-            return ordered
-        return [end._replace(revert_began=self.revert_began) for end in ordered]
+            return ordered_ends
+        return [end._replace(revert_began=self.revert_began) for end in ordered_ends]
 
     @property
     def has_destroyed_lab(self) -> bool:
@@ -289,8 +290,8 @@ class RunState:
             return "interrupted"
         if self.aborted or self.refusal is not None:
             return "aborted"
-        asked = self.hypothesis[1] or self.hypothesis[0]
-        if asked is not None and asked.failed:
+        steady_state = self.hypothesis[1] or self.hypothesis[0]
+        if steady_state is not None and steady_state.failed:
             return "failed"
         return "failed" if self.failed_fast and not self.deviated else "completed"
 

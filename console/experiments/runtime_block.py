@@ -24,7 +24,7 @@ def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Run
     hypothesis = _read_mapping(block.get("hypothesis"), "runtime/hypothesis", wrong)
     rollbacks = _read_mapping(block.get("rollbacks"), "runtime/rollbacks", wrong)
     at = "runtime/hypothesis"
-    named = {
+    named_strategies = {
         "hypothesis": _read_strategy(hypothesis, f"{at}/strategy", HYPOTHESIS_STRATEGIES, wrong),
         "rollbacks": _read_strategy(rollbacks, "runtime/rollbacks/strategy", ROLLBACK_STRATEGIES, wrong),
     }
@@ -37,8 +37,8 @@ def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Run
     if not isinstance(fast, bool):
         wrong.append((f"{at}/fail_fast", f"{fast!r} is neither true nor false"))
         fast = False
-    given = {k: v for k, v in asked.items() if v is not None}
-    return Runtime(**{**named, "frequency_s": float(frequency), "fail_fast": fast, **given}), wrong
+    given_fields = {k: v for k, v in asked.items() if v is not None}
+    return Runtime(**{**named_strategies, "frequency_s": float(frequency), "fail_fast": fast, **given_fields}), wrong
 
 
 def _read_mapping(value: Any, path: str, wrong: list[FieldProblem]) -> Mapping[str, Any]:
@@ -55,8 +55,8 @@ def _read_strategy(block: Mapping[str, Any], path: str, allowed: Sequence[str], 
     value = "default" if value is None else _BY_OLD_NAME.get(str(value), value)
     if value in allowed:
         return str(value)
-    near = find_nearest(str(value), allowed)
-    hint = f"; did you mean {near}?" if near else ""
+    nearest_name = find_nearest(str(value), allowed)
+    hint = f"; did you mean {nearest_name}?" if nearest_name else ""
     wrong.append((path, f"{value!r} is not one of {', '.join(allowed)}{hint}"))
     return "default"
 

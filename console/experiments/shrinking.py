@@ -15,7 +15,7 @@ _Indexes = tuple[int, ...]
 
 async def shrink(faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]], Awaitable[bool]]) -> list[FaultT]:
     """Return the fewest of these faults that were found to fail. No choice is tried twice, and none is empty."""
-    kept = tuple(range(len(faults)))
+    kept_indexes = tuple(range(len(faults)))
     passed: set[_Indexes] = set()
 
     async def find_failing(choices: list[_Indexes]) -> _Indexes | None:
@@ -26,19 +26,21 @@ async def shrink(faults: Sequence[FaultT], still_fails: Callable[[list[FaultT]],
         return None
 
     part_count = 2
-    while len(kept) > 1:
-        parts = _split(kept, part_count)
+    while len(kept_indexes) > 1:
+        parts = _split(kept_indexes, part_count)
         if part := await find_failing(parts):
-            kept = part
+            kept_indexes = part
             part_count = 2
-        elif rest := await find_failing([tuple(index for index in kept if index not in part) for part in parts]):
-            kept = rest
+        elif failing_subset := await find_failing(
+            [tuple(index for index in kept_indexes if index not in part) for part in parts]
+        ):
+            kept_indexes = failing_subset
             part_count = max(part_count - 1, 2)
-        elif part_count < len(kept):
-            part_count = min(2 * part_count, len(kept))
+        elif part_count < len(kept_indexes):
+            part_count = min(2 * part_count, len(kept_indexes))
         else:
             break
-    return [faults[index] for index in kept]
+    return [faults[index] for index in kept_indexes]
 
 
 def _split(indexes: _Indexes, count: int) -> list[_Indexes]:

@@ -101,8 +101,8 @@ class Substitution:
             return value
         from chaoslib import substitute
 
-        declared = read_mapping(self._data.get("configuration"))
-        public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared.get(k))}
+        declared_configuration = read_mapping(self._data.get("configuration"))
+        public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared_configuration.get(k))}
         return str(substitute(value, public, {}))
 
     @cached_property
@@ -111,12 +111,12 @@ class Substitution:
         from chaoslib.configuration import load_configuration
         from chaoslib.secret import load_secrets
 
-        given = self._variables.get("configuration") or {}
+        given_configuration = self._variables.get("configuration") or {}
         kept = self._variables.get("secrets") or {}
         configuration: dict[str, Any] = {}
         secrets: dict[str, Any] = {}
         for key, value in read_mapping(self._data.get("configuration")).items():
-            configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given))
+            configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given_configuration))
         configuration = {k: v for k, v in configuration.items() if read_mapping(v).get("type") != "probe"}
         for key, value in read_mapping(self._data.get("secrets")).items():
             if isinstance(value, Mapping) and value.get("type") != "vault":  # a check sends no requests to a vault
@@ -144,12 +144,12 @@ def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
     extensions = document.data.get("extensions")
     if not by or not isinstance(extensions, list):
         return document
-    allowed = list(extensions)
+    allowed_names = list(extensions)
     for index, extension in enumerate(extensions):
         if isinstance(extension, dict) and extension.get("name") == EXTENSION_NAME:
             approvers = filter(None, (str(extension.get("approved_by") or ""), by))
-            allowed[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
-    return replace(document, data={**document.data, "extensions": allowed})
+            allowed_names[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
+    return replace(document, data={**document.data, "extensions": allowed_names})
 
 
 def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
@@ -195,9 +195,9 @@ class _Validator:
     ) -> None:
         if self.own_block.get(path) == FILL_IN and not sentence.startswith("missing"):
             return
-        inside = self.own_path and path.partition("/")[0] in self.own_block
-        where = self.document.locate_field(f"{self.own_path}/{path}" if inside else path or self.own_path)
-        self.problems.append(FileProblem(where, path or "extensions", sentence, exit_code, code))
+        is_in_own_block = self.own_path and path.partition("/")[0] in self.own_block
+        location = self.document.locate_field(f"{self.own_path}/{path}" if is_in_own_block else path or self.own_path)
+        self.problems.append(FileProblem(location, path or "extensions", sentence, exit_code, code))
 
     def _find_extension(self) -> tuple[str, Mapping[str, Any]]:
         extensions = self.data.get("extensions")
@@ -259,8 +259,8 @@ class _Validator:
         for name in ("rollback_plan", *CONTEXT_LABELS):
             self._read_texts(name)
         self._check_each("success_criteria", criteria.parse_criterion, criteria.CriterionError)
-        if (asked := own_block.get("consistency")) not in (None, True, False, STALE_READS):
-            self.add_problem("consistency", f"{asked!r} is not one of true, false, {STALE_READS}")
+        if (consistency_field := own_block.get("consistency")) not in (None, True, False, STALE_READS):
+            self.add_problem("consistency", f"{consistency_field!r} is not one of true, false, {STALE_READS}")
         self._check_abort_conditions()
         self._check_limits()
         self._read_lab()
@@ -272,8 +272,8 @@ class _Validator:
         """Report unknown fields: they are misspelt, and would have no effect."""
         for name in block:
             if name not in known:
-                near = find_nearest(str(name), known)
-                hint = f"did you mean {near}?" if near else f"there are {', '.join(sorted(known))}"
+                nearest_name = find_nearest(str(name), known)
+                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(sorted(known))}"
                 self.add_problem(f"{at}{name}", f"no such field; {hint}")
 
     def _check_choice(self, name: str, allowed: Sequence[str]) -> None:
@@ -348,8 +348,8 @@ class _Validator:
 
     def _read_steps(self) -> tuple[Step, ...]:
         method = self.data.get("method")
-        each = [self._read_step(n, raw) for n, raw in enumerate(method if isinstance(method, list) else ())]
-        steps, wrong = load_ramp.mark_peaks(each)
+        read_steps = [self._read_step(n, raw) for n, raw in enumerate(method if isinstance(method, list) else ())]
+        steps, wrong = load_ramp.mark_peaks(read_steps)
         for n, sentence in wrong.items():
             self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", sentence)
         return tuple(step for step in steps if step is not None)
@@ -402,9 +402,10 @@ class _Validator:
 
     def _read_rollbacks(self) -> tuple[Step, ...]:
         """Return the rollbacks of other providers; the protocol itself reverts the console's injections."""
-        listed = self.data.get("rollbacks")
+        listed_rollbacks = self.data.get("rollbacks")
         steps = [
-            self._read_step(n, raw, "rollbacks") for n, raw in enumerate(listed if isinstance(listed, list) else ())
+            self._read_step(n, raw, "rollbacks")
+            for n, raw in enumerate(listed_rollbacks if isinstance(listed_rollbacks, list) else ())
         ]
         return tuple(s for s in steps if s is not None and s.raw["provider"].get("module") != ACTIONS_MODULE)
 
@@ -439,11 +440,11 @@ class _Validator:
         percent, sentence = load_ramp.read_percent(fault.kind, arguments)
         if sentence:
             self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", sentence)
-        given = params if isinstance(params, dict) else {}
+        given_params = params if isinstance(params, dict) else {}
         if percent is not None:
-            given = {**given, "rate": load_ramp.MIN_RATE}  # until the peak is known
+            given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # until the peak is known
         seconds = None if duration is None else float(duration)
-        return replace(step, kind=fault.kind, target=target, params=given, duration_s=seconds, percent=percent)
+        return replace(step, kind=fault.kind, target=target, params=given_params, duration_s=seconds, percent=percent)
 
     def _build_experiment(self, steps: tuple[Step, ...], rollbacks: tuple[Step, ...]) -> Experiment:
         own_block = self.own_block

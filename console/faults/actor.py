@@ -72,12 +72,14 @@ class Actor(LabControl):
             self._preparing = asyncio.create_task(self._prepare_injection(kind))
 
     async def _prepare_injection(self, kind: str) -> None:
-        checking = asyncio.create_task(self.check_availability(kind)) if kind in get_platform(self.lab).kinds else None
+        checking_task = (
+            asyncio.create_task(self.check_availability(kind)) if kind in get_platform(self.lab).kinds else None
+        )
         if self._before_first is not None:
             with contextlib.suppress(StorageError, OSError):  # the injection tries again, and reports the error
                 await self._before_first()
-        if checking is not None:
-            await checking
+        if checking_task is not None:
+            await checking_task
 
     async def preview(self, request: InjectionRequest, read_cluster: ClusterReader) -> Preview:
         """Return what the request would do and whether the guard allows it. Changes nothing."""
@@ -92,31 +94,31 @@ class Actor(LabControl):
             fresh_data_timeout_s: How long to wait for fresh data while the guard finds the monitoring stale.
         """
         kill_switch_count = self._kill_switch_count
-        asked = {"kind": request.kind, "target": request.selector, "params": request.params}
+        audit_fields = {"kind": request.kind, "target": request.selector, "params": request.params}
 
         def is_halted() -> bool:
             return kill_switch_count != self._kill_switch_count
 
         async with self._inject_lock:
             deadline = asyncio.get_running_loop().time() + fresh_data_timeout_s
-            planned = await self._planner.plan(request, read_cluster)
-            while _is_stale(planned) and not is_halted() and asyncio.get_running_loop().time() < deadline:
+            plan = await self._planner.plan(request, read_cluster)
+            while _is_stale(plan) and not is_halted() and asyncio.get_running_loop().time() < deadline:
                 await asyncio.sleep(FRESH_DATA_POLL_S)
-                planned = await self._planner.plan(request, read_cluster)
-            if not isinstance(planned, Refusal) and is_halted():
-                planned = Refusal("DISARMED", "the kill switch was pressed in the meantime")
-            if isinstance(planned, Refusal):
-                await self.record_action("refused", **asked, code=planned.code, why=planned.reason)
-                return planned
+                plan = await self._planner.plan(request, read_cluster)
+            if not isinstance(plan, Refusal) and is_halted():
+                plan = Refusal("DISARMED", "the kill switch was pressed in the meantime")
+            if isinstance(plan, Refusal):
+                await self.record_action("refused", **audit_fields, code=plan.code, why=plan.reason)
+                return plan
 
-            if (refusal := await self._write_intents(planned)) is not None:
+            if (refusal := await self._write_intents(plan)) is not None:
                 return refusal
-            ids = [i.id for i in planned]
-            await self.record_action("inject", **asked, ids=ids, targets=[i.component for i in planned])
+            ids = [i.id for i in plan]
+            await self.record_action("inject", **audit_fields, ids=ids, targets=[i.component for i in plan])
 
-            kind = find_kind(self.lab, planned[0])
+            kind = find_kind(self.lab, plan[0])
             assert kind is not None, "it was planned by its kind"
-            errors = await self._applier.apply_all(kind, planned, is_halted)
+            errors = await self._applier.apply_all(kind, plan, is_halted)
             if errors:
                 results = await self.revert_injections(ids, "it could not be applied")
                 return Refusal("NOT_APPLIED", f"{errors[0]}; {_describe_failed_start(results)}")
@@ -172,8 +174,8 @@ class Actor(LabControl):
 
     def list_to_revert(self, *, disarm: bool) -> list[Injection]:
         """Return what the kill switch reverts: everything, or without `disarm` only what this console answers for."""
-        everything = disarm or not self.policy.reverts_only_own
-        return [i for i in self.live if everything or i.owner == self.policy.owner]
+        includes_all = disarm or not self.policy.reverts_only_own
+        return [i for i in self.live if includes_all or i.owner == self.policy.owner]
 
     async def revert_all(
         self,

@@ -59,8 +59,8 @@ class Applier:
         for number, injection in enumerate(injections, 1):
             await apply_one(injection)
             if errors:
-                rest = ", ".join(i.component for i in injections[number:])
-                return [f"{errors[0]}; {rest}: left alone"] if rest else errors
+                remaining_names = ", ".join(i.component for i in injections[number:])
+                return [f"{errors[0]}; {remaining_names}: left alone"] if remaining_names else errors
         return []
 
     async def _apply(self, kind: FaultKind[Any, Any], injection: Injection, is_halted: Callable[[], bool]) -> None:

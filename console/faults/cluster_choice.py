@@ -38,8 +38,8 @@ async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[Li
 
 
 async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
-    asked = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
-    urls = {c.service: url for c in asked if (url := lab.build_url(c, PD_PORT))}
+    running_members = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
+    urls = {c.service: url for c in running_members if (url := lab.build_url(c, PD_PORT))}
     answers = await asyncio.gather(
         *(lab.pd.request_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items())
     )
@@ -50,16 +50,18 @@ async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list
     book = AddressBook(instances)
     clusters = []
     for cluster_id, answer in answer_by_id.items():
-        named = {book.find_component(url) for url in _list_client_urls(answer.body)}
+        named_components = {book.find_component(url) for url in _list_client_urls(answer.body)}
         # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
-        silent = {name for name in named if name and not ids.get(name)}
-        answering = {name for name, reported_id in ids.items() if reported_id == cluster_id}
-        members = tuple(c for c in instances if c.role is Role.PD and c.service in answering | silent)
+        silent = {name for name in named_components if name and not ids.get(name)}
+        answering_members = {name for name, reported_id in ids.items() if reported_id == cluster_id}
+        members = tuple(c for c in instances if c.role is Role.PD and c.service in answering_members | silent)
         stores = await lab.pd.request_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
-        own = {member.service for member in members}
-        clients = {c.service for c in instances if own & set(map(book.find_component, _list_addresses(c)))}
-        listed = {name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))}
-        clusters.append(ListedCluster(members, frozenset(own | listed | clients)))
+        own_services = {member.service for member in members}
+        clients = {c.service for c in instances if own_services & set(map(book.find_component, _list_addresses(c)))}
+        listed_stores = {
+            name for address in _list_store_addresses(stores.body) if (name := book.find_component(address))
+        }
+        clusters.append(ListedCluster(members, frozenset(own_services | listed_stores | clients)))
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
 
 
@@ -79,9 +81,9 @@ def _list_addresses(instance: InstanceFacts) -> list[str]:
 
 def choose_cluster(clusters: Sequence[ListedCluster], project: str, name: str) -> ListedCluster:
     """Return the cluster of a Compose project that has the component of this name. Raises OpenError."""
-    chosen = [cluster for cluster in clusters if name in cluster.components]
-    if len(chosen) == 1:
-        return chosen[0]
+    chosen_clusters = [cluster for cluster in clusters if name in cluster.components]
+    if len(chosen_clusters) == 1:
+        return chosen_clusters[0]
     place = f"the project {project}"
     raise build_choice_error(place, f"--project {project} --cluster", [c.members[0].service for c in clusters])
 

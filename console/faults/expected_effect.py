@@ -94,10 +94,10 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: fl
     if params[param.name] <= used:
         return Effect(f"{present}, so it will feel the limit")
     two_digits = float(f"{used * OFFERED_SHARE:.2g}")
-    offered = max(param.low, two_digits // 1)
-    if offered > used:
+    offered_value = max(param.low, two_digits // 1)
+    if offered_value > used:
         return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
-    return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered})
+    return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered_value})
 
 
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
@@ -107,12 +107,12 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
     limit = use.cpu_limit or use.cores
     workers = params["workers"]
     present = f"{use.name} may use {limit:g} of {use.cores} cores"
-    needed = math.ceil(limit * MIN_LOOPS_A_CORE)
-    if use.cores < needed:
+    needed_loops = math.ceil(limit * MIN_LOOPS_A_CORE)
+    if use.cores < needed_loops:
         return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", False)
-    if workers >= needed:
+    if workers >= needed_loops:
         return Effect(f"{present}, so it will feel {workers:g} loops, if the host has idle cores for them")
-    offer = {"workers": float(min(2 * needed, fault.params[0].high))}
+    offer = {"workers": float(min(2 * needed_loops, fault.params[0].high))}
     return Effect(f"{present}, and {workers:g} loops leave it enough; little or no effect is expected", False, offer)
 
 
@@ -122,17 +122,18 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     size = params["megabytes"] * BYTES_PER_MIB
     free = use.free_bytes
     if use.capacity_bytes <= SMALL_VOLUME_BYTES:
-        why = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
+        reason = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
         return Effect(
-            f"no value is expected to have an effect: with a capacity of {format_size(use.capacity_bytes)} {why}", False
+            f"no value is expected to have an effect: with a capacity of {format_size(use.capacity_bytes)} {reason}",
+            False,
         )
     reserve = find_reserve(use.capacity_bytes)
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} that {use.name} has free"
     if free - size < reserve:
         return Effect(f"{present}, so it will refuse writes within a minute")
     # The offer leaves a size halfway between the reserve of the store and what always has to stay free.
-    left = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
-    offer = {"megabytes": float(math.ceil((free - left) / BYTES_PER_MIB))}
+    left_bytes = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
+    offer = {"megabytes": float(math.ceil((free - left_bytes) / BYTES_PER_MIB))}
     return Effect(
         f"{present}, and it refuses writes only below {format_size(reserve)}; no effect is expected", False, offer
     )

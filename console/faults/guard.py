@@ -97,11 +97,11 @@ def _check_availability(situation: GuardInput) -> str | None:
 
 
 def _check_any_target(situation: GuardInput) -> str | None:
-    there = ", ".join(c.service for c in situation.instances if c.role in situation.fault.targets)
+    candidate_names = ", ".join(c.service for c in situation.instances if c.role in situation.fault.targets)
     return (
         None
         if situation.targets
-        else f"{situation.selector!r} selects nothing in this project; there are: {there or 'none'}"
+        else f"{situation.selector!r} selects nothing in this project; there are: {candidate_names or 'none'}"
     )
 
 
@@ -114,8 +114,8 @@ def describe_forbidden(instances: Sequence[InstanceFacts], targets: Sequence[Ins
     for instance in instances:
         if instance.labels.get(ENVIRONMENT_LABEL, "").strip().lower() in ("production", "prod"):
             return f"{instance.service} is labelled {ENVIRONMENT_LABEL}=production; nothing is ever injected there"
-    unlabelled = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
-    return f"{', '.join(unlabelled)}: {missing}" if unlabelled else ""
+    unlabelled_services = [t.service for t in targets if t.labels.get(ALLOW_LABEL, "").strip().lower() != "true"]
+    return f"{', '.join(unlabelled_services)}: {missing}" if unlabelled_services else ""
 
 
 def _check_environment(situation: GuardInput) -> str | None:
@@ -138,9 +138,11 @@ def _check_target_role(situation: GuardInput) -> str | None:
         return f"PD does not list {stranger.service}, so it is no member of this cluster"
     if situation.fault.majority:
         group = [c for role in roles for c in _list_voters(situation, role)]
-        needed = len(group) // 2 + 1
-        if len(situation.targets) < needed:
-            return f"{situation.fault.kind} needs {needed} of {len(group)} targets at once; use the selector 'majority'"
+        majority = len(group) // 2 + 1
+        if len(situation.targets) < majority:
+            return (
+                f"{situation.fault.kind} needs {majority} of {len(group)} targets at once; use the selector 'majority'"
+            )
     return None
 
 
@@ -194,8 +196,8 @@ def describe_wrong_duration(seconds: float) -> str | None:
 
 
 def _check_running(situation: GuardInput) -> str | None:
-    down = [t for t in situation.targets if not t.running or t.paused]
-    return f"{down[0].service} is {down[0].state_text} already" if down else None
+    down_targets = [t for t in situation.targets if not t.running or t.paused]
+    return f"{down_targets[0].service} is {down_targets[0].state_text} already" if down_targets else None
 
 
 def _check_stuck_injections(situation: GuardInput) -> str | None:
@@ -231,12 +233,12 @@ def _is_in_conflict(situation: GuardInput, injection: Injection) -> bool:
 def _check_blast_radius(situation: GuardInput) -> str | None:
     if situation.fault.is_background and len(situation.targets) == 1:
         return None
-    counted = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
-    carrying = {t.container_id for i in counted for t in i.targets}
+    counted_injections = [i for i in situation.live if not i.state.undone and i.kind not in BACKGROUND_KINDS]
+    faulted_ids = {t.container_id for i in counted_injections for t in i.targets}
     at_once = list(situation.targets)[:1] if situation.fault.one_by_one else situation.targets
-    after = len(carrying | {t.id for t in at_once})
+    after = len(faulted_ids | {t.id for t in at_once})
     if after > situation.limit:
-        already = f" ({len(carrying)} already have a fault)" if carrying else ""
+        already = f" ({len(faulted_ids)} already have a fault)" if faulted_ids else ""
         return f"{pluralize(len(at_once), 'target')}{already} would make {after}; the blast radius is {situation.limit}"
     return None
 
@@ -248,8 +250,8 @@ def _check_monitoring(situation: GuardInput) -> str | None:
         max_age_s = MAX_MISSED_PERIODS * (source.period_s or DEFAULT_PERIOD_S) + LATE_ANSWER_S
         if source.ok and situation.now - source.at <= max_age_s:
             continue
-        why = source.error or f"no data for {situation.now - source.at:.0f} s"
-        return f"monitoring is stale ({source.name}: {why}); faults are injected only into a monitored cluster"
+        reason = source.error or f"no data for {situation.now - source.at:.0f} s"
+        return f"monitoring is stale ({source.name}: {reason}); faults are injected only into a monitored cluster"
     if not any(map(is_instance_source, situation.cluster.sources)):
         return "monitoring has not begun; faults are injected only into a monitored cluster"
     return None
@@ -271,23 +273,25 @@ def _check_quorum(situation: GuardInput) -> str | None:
 
 def _check_last_replicas(situation: GuardInput, targets: Sequence[InstanceFacts]) -> str | None:
     """Check each region that lacks a replica: its majority can be at risk while every store is healthy."""
-    taken = {t.service for t in targets if t.role is Role.STORE}
+    target_stores = {t.service for t in targets if t.role is Role.STORE}
     replicas = situation.placement.most_voters
-    needed = replicas // 2 + 1
-    known = situation.shortage.holders_by_region
-    for region, holding in sorted(known.items()):
-        if taken & holding and len(holding - taken) < needed:
-            others = len(known) - 1
-            more = f" (and {others} more regions are short of replicas)" if others else ""
+    majority = replicas // 2 + 1
+    holders_by_region = situation.shortage.holders_by_region
+    for region, holding in sorted(holders_by_region.items()):
+        if target_stores & holding and len(holding - target_stores) < majority:
+            other_count = len(holders_by_region) - 1
+            detail = f" (and {other_count} more regions are short of replicas)" if other_count else ""
             return (
                 f"region {region} has {len(holding)} of {replicas} replicas up to date, on "
-                f"{', '.join(sorted(holding))}: without {', '.join(sorted(taken & holding))} it "
-                f"loses its majority{more}"
+                f"{', '.join(sorted(holding))}: without {', '.join(sorted(target_stores & holding))} it "
+                f"loses its majority{detail}"
             )
-    if taken and situation.placement.doubt:
-        return f"{situation.placement.doubt}: a region may lose its majority without {', '.join(sorted(taken))}"
-    if taken and situation.shortage.unread:
-        return f"{situation.shortage.unread}: one of them may lose its majority without {', '.join(sorted(taken))}"
+    if target_stores and situation.placement.doubt:
+        return f"{situation.placement.doubt}: a region may lose its majority without {', '.join(sorted(target_stores))}"
+    if target_stores and situation.shortage.unread:
+        return (
+            f"{situation.shortage.unread}: one of them may lose its majority without {', '.join(sorted(target_stores))}"
+        )
     return None
 
 
@@ -297,22 +301,22 @@ def _check_majority(situation: GuardInput, targets: Sequence[InstanceFacts], rol
     A region's voters can be on any stores that its rules admit, so the worst such choice counts.
     """
     members = [instance.service for instance in _list_voters(situation, role)]
-    taken = {t.service for t in targets if t.role is role}
-    lost = _find_lost_voters(situation, role) | _find_lost_elsewhere(situation, role) | taken
+    target_names = {t.service for t in targets if t.role is role}
+    lost_voters = _find_lost_voters(situation, role) | _find_lost_elsewhere(situation, role) | target_names
     layouts = situation.placement.layouts if role is Role.STORE else (VoterLayout((VoterRule(len(members)),)),)
     for layout in layouts:
         votes = layout.count_among(members)
         spare = (votes - 1) // 2  # A majority remains after the loss of so many.
         # A layout in which no target has a vote is not harmed by this request, however many it has lost already.
-        if votes and layout.count_among(taken) and layout.count_among(lost) > spare:
-            others = sorted(lost - taken)
-            verb = "is" if len(others) == 1 else "are"
-            already = f"; {', '.join(others)} {verb} lost already" if others else ""
-            what = "any region" if role is Role.STORE else role.name
-            if unlisted := describe_unlisted(situation.cluster, role):
-                already += f"; {unlisted}"
+        if votes and layout.count_among(target_names) and layout.count_among(lost_voters) > spare:
+            already_lost = sorted(lost_voters - target_names)
+            verb = "is" if len(already_lost) == 1 else "are"
+            already = f"; {', '.join(already_lost)} {verb} lost already" if already_lost else ""
+            subject = "any region" if role is Role.STORE else role.name
+            if unlisted_text := describe_unlisted(situation.cluster, role):
+                already += f"; {unlisted_text}"
             return (
-                f"{', '.join(sorted(taken))}: {what} would lose its majority; at most {spare} of "
+                f"{', '.join(sorted(target_names))}: {subject} would lose its majority; at most {spare} of "
                 f"{votes} may be lost{already}"
             )
     return None
@@ -331,8 +335,8 @@ def _find_lost_voters(situation: GuardInput, role: Role) -> set[str]:
 
 def _find_lost_elsewhere(situation: GuardInput, role: Role) -> set[str]:
     """Return the failing voters that only PD shows. A healthy one of them is no spare: its death would show late."""
-    unlisted = list_unlisted(situation.cluster, role)
-    return {name for name in unlisted if evaluate_component(situation.cluster, name, role).failing}
+    unlisted_components = list_unlisted(situation.cluster, role)
+    return {name for name in unlisted_components if evaluate_component(situation.cluster, name, role).failing}
 
 
 def _is_unhealthy(cluster: Cluster, instance: InstanceFacts) -> bool:
@@ -373,9 +377,9 @@ def describe_quorum_effect(situation: GuardInput) -> str:
         return "one at a time; the majority holds"
     parts = []
     for role in VOTING_ROLES:
-        taken = {t.service for t in situation.targets if t.role is role}
-        if taken:
+        target_names = {t.service for t in situation.targets if t.role is role}
+        if target_names:
             voters = len(_list_voters(situation, role))
-            staying = voters - len(_find_lost_voters(situation, role) | taken)
-            parts.append(f"{staying} of {voters} {role.plural} stay")
+            staying_count = voters - len(_find_lost_voters(situation, role) | target_names)
+            parts.append(f"{staying_count} of {voters} {role.plural} stay")
     return "; ".join(parts) + "; the majority holds" if parts else "no majority is touched"

@@ -170,8 +170,8 @@ class Lab(ABC):
 
     async def open_port(self, instance: InstanceFacts, port: int) -> tuple[str, int]:
         """Return the host and port at which this machine reaches a TCP port of an instance."""
-        if (published := instance.published.get(f"{port}/tcp")) is not None:
-            return published
+        if (published_address := instance.published.get(f"{port}/tcp")) is not None:
+            return published_address
         if instance.network_mode == "host" and instance.published:
             host, _ = next(iter(instance.published.values()))
             return host, port
@@ -244,20 +244,26 @@ class Lab(ABC):
 
         An error is raised and not kept.
         """
-        shared = self._answers.get(question)
-        if shared is None or shared.task.cancelled() or read_loop_time() - shared.asked_at > keep_s:
-            shared = _SharedAnswer(read_loop_time(), asyncio.create_task(ask(), name=question))
-            self._answers[question] = shared
-            shared.task.add_done_callback(partial(self._forget_error, question))
-        await asyncio.wait({shared.task})  # `shield` would log the error of a task whose caller has gone
-        answer: T = shared.task.result()
+        shared_answer = self._answers.get(question)
+        if (
+            shared_answer is None
+            or shared_answer.task.cancelled()
+            or read_loop_time() - shared_answer.asked_at > keep_s
+        ):
+            shared_answer = _SharedAnswer(read_loop_time(), asyncio.create_task(ask(), name=question))
+            self._answers[question] = shared_answer
+            shared_answer.task.add_done_callback(partial(self._forget_error, question))
+        await asyncio.wait({shared_answer.task})  # `shield` would log the error of a task whose caller has gone
+        answer: T = shared_answer.task.result()
         return answer
 
     def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
         """Drop an error at once, also where every caller has gone meanwhile."""
         has_failed = not task.cancelled() and task.exception() is not None
-        shared = self._answers.get(question)
-        if has_failed and shared is not None and shared.task is task:  # A newer task may have taken its place.
+        shared_answer = self._answers.get(question)
+        if (
+            has_failed and shared_answer is not None and shared_answer.task is task
+        ):  # A newer task may have taken its place.
             self.forget(question)
 
     def forget(self, question: str) -> None:
@@ -277,10 +283,10 @@ class Lab(ABC):
 
     async def close(self) -> None:
         """Cancel pending queries, and wait until they have removed their helper containers."""
-        asking = [shared.task for shared in self._answers.values() if not shared.task.done()]
-        for task in asking:
+        pending_tasks = [shared.task for shared in self._answers.values() if not shared.task.done()]
+        for task in pending_tasks:
             task.cancel()
-        for tasks in (asking, list(self._cleanups)):
+        for tasks in (pending_tasks, list(self._cleanups)):
             if tasks:
                 await asyncio.wait(tasks, timeout=CLEANUP_TIMEOUT_S)
         await self.pd.close()

@@ -40,13 +40,13 @@ class Preflights:
     async def check_all(self) -> dict[str, Availability]:
         """Return for each kind whether it works here."""
         async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every check has cleaned up
-            asking = {kind: group.create_task(self.check(kind)) for kind in self._kinds}
-        return {kind: task.result() for kind, task in asking.items()}
+            tasks = {kind: group.create_task(self.check(kind)) for kind in self._kinds}
+        return {kind: task.result() for kind, task in tasks.items()}
 
     async def check(self, kind: str, hosts: Collection[str] = ()) -> Availability:
         """Return whether one kind works on all of these hosts, or without them on any of the lab."""
-        asked = list(hosts) or list(self._lab.hosts)
-        answers = await asyncio.gather(*(self._check_host(kind, host) for host in asked))
+        selected_hosts = list(hosts) or list(self._lab.hosts)
+        answers = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
         failed = [a for a in answers if not a.ok]
         works = not failed if hosts else len(failed) < len(answers)
         return failed[0] if failed and not works else Availability(True)

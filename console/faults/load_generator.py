@@ -40,8 +40,8 @@ async def read_summaries(lab: Lab) -> list[Summary]:
         for row in parse_rows(strip_line(line)) or ():
             if row.failed:
                 continue
-            earlier = summaries[row.operation]
-            if earlier and row.takes_s < earlier[-1].seconds:
+            earlier_summary = summaries[row.operation]
+            if earlier_summary and row.takes_s < earlier_summary[-1].seconds:
                 summaries.clear()  # The time went back, so the earlier ones are of another run.
             summaries[row.operation].append(Summary(row.takes_s, row.count))
     if TOTAL_OPERATION in summaries:
@@ -58,11 +58,11 @@ def limit_to_average(rate: float, latest: Summary) -> float:
 def calculate_rate(summaries: list[Summary], since_s: float = 0.0) -> float | None:
     """Return the operations per second between the first and the last summary that are not older than `since_s`; None
     if there are not two."""
-    counted = [summary for summary in summaries if summary.seconds >= since_s]
-    if len(counted) < 2:
+    counted_summaries = [summary for summary in summaries if summary.seconds >= since_s]
+    if len(counted_summaries) < 2:
         return None
-    elapsed_s = counted[-1].seconds - counted[0].seconds
-    operations = counted[-1].operations - counted[0].operations
+    elapsed_s = counted_summaries[-1].seconds - counted_summaries[0].seconds
+    operations = counted_summaries[-1].operations - counted_summaries[0].operations
     return operations / elapsed_s if elapsed_s > 0 else None
 
 

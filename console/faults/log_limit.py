@@ -42,8 +42,8 @@ async def plan_log_limit(
         return {}
     if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{LOG_LIMIT} is for a store, and is 0 or at least {MIN_ENTRIES} entries")
-    if other := next((i for i in live if LOG_LIMIT in i.undo), None):
-        raise PlatformError(f"injection {other.id} has shortened the Raft logs already")
+    if other_injection := next((i for i in live if LOG_LIMIT in i.undo), None):
+        raise PlatformError(f"injection {other_injection.id} has shortened the Raft logs already")
     absent = {target.service for target in targets}
     stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]
     await require_volatile_settings(lab, (store for store in stores if store.service not in absent))
@@ -99,10 +99,13 @@ async def describe_snapshots(lab: Lab, undo: SettingsUndo, service: str, wait_s:
             break
         before = gains
         await asyncio.sleep(min(SNAPSHOT_POLL_S, wait_s))
-    applied = gains.pop(service, 0)
-    sent = pluralize(sum(gains.values()), "snapshot")
-    if applied or any(gains.values()):
-        return f"by their own counters the other stores have sent {sent} so far, and {service} has applied {applied}"
+    applied_count = gains.pop(service, 0)
+    sent_text = pluralize(sum(gains.values()), "snapshot")
+    if applied_count or any(gains.values()):
+        return (
+            f"by their own counters the other stores have sent {sent_text} so far, "
+            f"and {service} has applied {applied_count}"
+        )
     return (
         f"no snapshot was sent within {wait_s:.0f} s of the return of {service}: "
         f"that takes well over {plan['entries']} writes to one region while it is away"

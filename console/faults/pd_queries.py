@@ -58,9 +58,9 @@ class PdQueries:
         if not isinstance(answer, dict) or answer.get("id") != region:  # PD answers with id 0 for an unknown region
             raise PlatformError(f"PD knows no region {region}")
         names = {s["id"]: s["component"] for s in await self.list_stores()}
-        holding = [names.get(p.get("store_id"), "") for p in answer.get("peers") or () if isinstance(p, dict)]
+        holders = [names.get(p.get("store_id"), "") for p in answer.get("peers") or () if isinstance(p, dict)]
         leader = answer.get("leader") or {}
-        return RegionHolders(sorted(name for name in holding if name), names.get(leader.get("store_id")))
+        return RegionHolders(sorted(name for name in holders if name), names.get(leader.get("store_id")))
 
     async def find_hottest_store(self) -> str:
         """Return the store that gets most requests, by service name. Raises PlatformError."""
@@ -114,16 +114,16 @@ class PdQueries:
         numbers = [row["id"] for row in rows if row["component"] == component and isinstance(row["id"], int)]
         if len(numbers) == 1:
             return int(numbers[0])
-        known = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
-        raise PlatformError(f"PD knows no store at {component} (it knows: {known})")
+        known_addresses = ", ".join(sorted(str(row["addr"]) for row in rows)) or "none"
+        raise PlatformError(f"PD knows no store at {component} (it knows: {known_addresses})")
 
     async def read_placement(self) -> Placement:
         """Return the voters that PD gives a region. While no member answers, return what PD said last."""
         config = await self._request_pd("/config/replicate")
         if not isinstance(config, dict):
             return self._placement
-        found = config.get("max-replicas")
-        replicas = found if isinstance(found, int) and found > 0 else DEFAULT_REPLICAS
+        max_replicas = config.get("max-replicas")
+        replicas = max_replicas if isinstance(max_replicas, int) and max_replicas > 0 else DEFAULT_REPLICAS
         has_rules = str(config.get("enable-placement-rules")).lower() == "true"
         try:
             self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
@@ -154,8 +154,8 @@ class PdQueries:
         """Return the labels by which PD keeps replicas apart."""
         body = await self._request_pd("/config/replicate")
         labels = body.get("location-labels") if isinstance(body, dict) else None
-        listed = labels if isinstance(labels, list) else str(labels or "").split(",")
-        return tuple(name for n in listed if (name := str(n).strip()))
+        listed_labels = labels if isinstance(labels, list) else str(labels or "").split(",")
+        return tuple(name for n in listed_labels if (name := str(n).strip()))
 
     async def find_replica_shortage(self) -> ReplicaShortage:
         """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
@@ -165,8 +165,8 @@ class PdQueries:
         names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
         if regions and not names:
             unread = unread or "PD does not say where its stores are"
-        holding = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
-        return ReplicaShortage(holding, unread)
+        holders = {r: frozenset(names.get(s, f"store {s}") for s in stores) for r, stores in regions.items()}
+        return ReplicaShortage(holders, unread)
 
     async def find_store(self, service: str) -> dict[str, Any] | None:
         """Return PD's row of the store, as `list_stores` does; None where no PD member answers or knows the store."""

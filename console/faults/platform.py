@@ -76,16 +76,16 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
 
     Instances that could not be scanned for the same reason share one message.
     """
-    found = []
+    messages = []
     unseen = defaultdict[str, list[str]](list)
     for orphan, failed in swept:
         if orphan.unchecked_reason:
             unseen[orphan.unchecked_reason].append(orphan.name)
         else:
             end = f"not removed: {failed}" if failed else "removed"
-            found.append((f"found {orphan}, which no live injection needs; {end}", bool(failed)))
+            messages.append((f"found {orphan}, which no live injection needs; {end}", bool(failed)))
     places = ((f"{', '.join(names)}, which could not be checked: {why}") for why, names in unseen.items())
-    return [*found, *((f"rules or files of this console may be left in {place}", True) for place in places)]
+    return [*messages, *((f"rules or files of this console may be left in {place}", True) for place in places)]
 
 
 class Platform(ABC, Generic[LabT]):

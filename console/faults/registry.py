@@ -85,19 +85,19 @@ class Registry:
 
     async def move(self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Any) -> Injection:
         """Change an injection in the journal, then here; see `Journal.move`. Raises StorageError."""
-        moved = await self.journal.move(injection, event, note, **changes)
-        self.put(moved)
-        return moved
+        moved_injection = await self.journal.move(injection, event, note, **changes)
+        self.put(moved_injection)
+        return moved_injection
 
     async def read_journal(self) -> None:
         """Adopt what another console, a command or the watchdog changed, except for what is being applied or reverted
         here."""
         busy = self.busy
-        known = dict(self._by_id)
+        known_injections = dict(self._by_id)
         for injection in await self.journal.list_recent(MAX_JOURNAL_ROWS):
             before = self._by_id.get(injection.id)
             # A change made here while the journal was being read is newer than the row.
-            moved_meanwhile = before is not known.get(injection.id) or injection.id in self._beginning
+            moved_meanwhile = before is not known_injections.get(injection.id) or injection.id in self._beginning
             if injection.id in busy or moved_meanwhile:
                 continue
             if before is None and injection.state.live:
@@ -113,9 +113,11 @@ class Registry:
         """Add everything that is live in the journal. A journal that cannot be read changes nothing."""
         with contextlib.suppress(StorageError):
             for injection in await self.journal.list_live():
-                known = self._by_id.setdefault(injection.id, injection)
-                if known.lands_boot and injection.state is InjectionState.VERIFIED:  # by another process, just now
-                    self._by_id[injection.id] = replace(known, lands_boot=injection.lands_boot)
+                known_injection = self._by_id.setdefault(injection.id, injection)
+                if (
+                    known_injection.lands_boot and injection.state is InjectionState.VERIFIED
+                ):  # by another process, just now
+                    self._by_id[injection.id] = replace(known_injection, lands_boot=injection.lands_boot)
 
     async def read_result(self, injection: Injection) -> None:
         """Adopt the journal's state of a reverted injection; if the journal cannot be read, the state in which it

@@ -31,13 +31,13 @@ class ReplicaShortage:
 async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], str]:
     """Return the regions that lack a replica, each with the ids of the stores that hold an up-to-date one, and the
     reason why the list may be incomplete, or an empty string. Raises nothing for what PD answers."""
-    found: dict[int, frozenset[int]] = {}
+    short_regions: dict[int, frozenset[int]] = {}
     unread = ""
     for check in REGION_CHECKS:
         path = f"/regions/check/{check}"
         answer = await pd.request_any("GET", path, api=PD_API, count_only=True)
         if not answer.ok:
-            return found, f"PD does not say which regions lack a replica ({answer.failure})"
+            return short_regions, f"PD does not say which regions lack a replica ({answer.failure})"
         try:
             count = reduce_count(answer.body)
             if count > MAX_REGIONS_READ:
@@ -45,7 +45,7 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
                 continue
             if count and not answer.body.get("regions"):  # only the count was read of a longer list
                 answer = await pd.request_any("GET", path, api=PD_API)
-            found.update(map_healthy_voters(answer.body if answer.ok else None))
+            short_regions.update(map_healthy_voters(answer.body if answer.ok else None))
         except AnswerError:
             unread = unread or f"PD's list of regions that lack a replica ({check}) cannot be read"
-    return found, unread
+    return short_regions, unread

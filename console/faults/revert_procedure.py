@@ -151,12 +151,12 @@ async def find_early_end(lab: Lab, injection: Injection) -> str:
         return ""
     try:
         async with asyncio.timeout(END_TIMEOUT_S):
-            why = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
+            reason = await kind.find_end(lab.at_host(injection.host), read_undo(injection))
     except TargetGoneError as gone:
-        why = str(gone)
+        reason = str(gone)
     except (PlatformError, TimeoutError):
         return ""
-    return f"{ENDED_EARLY}: {why}" if why else ""
+    return f"{ENDED_EARLY}: {reason}" if reason else ""
 
 
 def get_landing_seconds(injection: Injection) -> float:
@@ -195,15 +195,15 @@ class _ResultRecorder:
         """
         outcome = _OUTCOME_TABLE.get(event, Outcome.COMPLETE)
         detail = "; ".join(filter(None, (detail, self.remains)))
-        left = get_landing_seconds(self.injection)
+        remaining_s = get_landing_seconds(self.injection)
         is_final = event is not InjectionEvent.REVERT_POSTPONED
-        if is_final and left > 0 and not await is_instance_removed(self.lab, self.injection):
+        if is_final and remaining_s > 0 and not await is_instance_removed(self.lab, self.injection):
             # A late call may have made a check fail, or may undo the revert: keep trying until none can arrive.
             complete = outcome is Outcome.COMPLETE
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
             detail += (
                 "; the engine never answered the injecting call, which may still take "
-                f"effect: watched for {left:.0f} s more"
+                f"effect: watched for {remaining_s:.0f} s more"
             )
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
@@ -275,14 +275,14 @@ async def _undo_and_verify(
             await build_identity(lab).refute()
     except (TargetGoneError, ClusterReplacedError) as gone:
         return await recorder.record(InjectionEvent.TARGET_REMOVED, str(gone))
-    verified = tuple(c.message for c in checks if c.ok)
+    verified_messages = tuple(c.message for c in checks if c.ok)
     wrong = [c.message for c in checks if not c.ok]
     recorder.remains = await describe_eviction(lab, undo)
     if wrong:
-        return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(wrong), verified)
+        return await recorder.record(InjectionEvent.NOT_RECOVERED, "; ".join(wrong), verified_messages)
     snapshots = "" if was_undone else await describe_snapshots(lab, undo, undo["service"], pace.snapshot_s)
     detail = "; ".join(filter(None, ("reverted and verified", snapshots)))
-    return await recorder.record(InjectionEvent.RECOVERED, detail, verified)
+    return await recorder.record(InjectionEvent.RECOVERED, detail, verified_messages)
 
 
 async def is_instance_removed(lab: Lab, injection: Injection, *, with_data: bool = False) -> bool:
@@ -327,9 +327,9 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
     deadline = began + pace.undo_s
     refusals = 0
     pause = pace.poll_s
-    while refusals < MAX_ATTEMPTS and (left := deadline - read_loop_time()) > 0:
+    while refusals < MAX_ATTEMPTS and (remaining_s := deadline - read_loop_time()) > 0:
         try:
-            async with asyncio.timeout(left):
+            async with asyncio.timeout(remaining_s):
                 try:
                     await kind.revert(lab, undo)
                 finally:  # also if the target is gone

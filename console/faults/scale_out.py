@@ -177,17 +177,17 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
     async def verify(self, lab: LabT, undo: JoinUndoT) -> list[Check]:
         stores = await _list_stores(lab)
         identity = await self._identify_store(lab, undo)
-        own = next(filter(identity.matches, stores), None)
-        if own is not None and own.state != TOMBSTONE_STATE:
-            return [Check(False, f"PD lists store {own.id} as {own.state}", final=False)]
+        own_store = next(filter(identity.matches, stores), None)
+        if own_store is not None and own_store.state != TOMBSTONE_STATE:
+            return [Check(False, f"PD lists store {own_store.id} as {own_store.state}", final=False)]
         if await self.is_store_left(lab, undo):
             return [Check(False, "the process or the data of the new store is still there", final=False)]
         # Only the limit of the store that has left is this fault's.
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
         limits = f"PD has kept the limit of store {min(strays)}" if strays else "PD has kept no store limit for it"
-        checks = [Check(True, _describe_departure(undo, own)), Check(not strays, limits, final=False)]
+        checks = [Check(True, _describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
         for other in stores:
-            if other.address == undo["address"] and other != own:
+            if other.address == undo["address"] and other != own_store:
                 checks.append(Check(True, f"store {other.id} at its address stays: nothing shows that it is the same"))
         return checks
 
@@ -208,10 +208,12 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
             f"PD removes all tombstones at once, and it has that of store {', '.join(tombstones)}; "
             "`pd-ctl store remove-tombstone` or `tiup cluster prune` removes it"
         )
-    needed = (await lab.pd_queries.read_placement()).most_voters
-    staying = [store for store in stores if store.state not in LEAVING_STATES]
-    if len(staying) < needed:
-        raise PlatformError(f"it could not leave again: {len(staying)} stores would stay for {needed} replicas")
+    voter_count = (await lab.pd_queries.read_placement()).most_voters
+    staying_stores = [store for store in stores if store.state not in LEAVING_STATES]
+    if len(staying_stores) < voter_count:
+        raise PlatformError(
+            f"it could not leave again: {len(staying_stores)} stores would stay for {voter_count} replicas"
+        )
     if any(store.address == address for store in stores):
         raise PlatformError(f"PD has a store at {address} already")
     members = map(read_mapping, read_list(read_mapping(await pd_admin.ask(lab, "GET", "/members")).get("members")))
@@ -273,10 +275,10 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
 
 
 def _describe_departure(undo: JoinUndo, tombstone: ListedStore | None) -> str:
-    held = f" gave up {pluralize(undo['replicas'], 'replica')}, and" if "replicas" in undo else ""
+    replica_text = f" gave up {pluralize(undo['replicas'], 'replica')}, and" if "replicas" in undo else ""
     if tombstone is None:
-        return f"the new store{held} is gone with its data and its tombstone"
-    return f"the new store{held} is gone with its data; its tombstone stays, as PD would remove another with it"
+        return f"the new store{replica_text} is gone with its data and its tombstone"
+    return f"the new store{replica_text} is gone with its data; its tombstone stays, as PD would remove another with it"
 
 
 async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:

@@ -70,8 +70,8 @@ def describe_self_end(undo: SelfEndUndo) -> str:
     if "self_end" not in undo:
         return f"{undo['service']} is not expected to end itself"
     after_s = undo["self_end"]["after_s"]
-    when = f"after {after_s:g} s" if after_s else "at its next sync"
-    return f"{undo['service']} ends itself {when}, and is then started again"
+    time_text = f"after {after_s:g} s" if after_s else "at its next sync"
+    return f"{undo['service']} ends itself {time_text}, and is then started again"
 
 
 async def has_ended_itself(lab: Lab, undo: SelfEndUndo) -> bool:

@@ -57,28 +57,28 @@ def _count_majority(number: int) -> int:
 def _find_pd_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
     if not cluster.answering_members or len(cluster.answering_members) - 1 >= _count_majority(cluster.members):
         return []
-    down = cluster.members - len(cluster.answering_members)
-    remedy = f"bring back {down} member(s)" if down else "run three members, or five"
+    down_count = cluster.members - len(cluster.answering_members)
+    remedy = f"bring back {down_count} member(s)" if down_count else "run three members, or five"
     takes = f"PD's majority: {len(cluster.answering_members)} of {cluster.members} members answer"
     return [SinglePoint(name, takes, remedy) for name in sorted(cluster.answering_members, key=natural_sort_key)]
 
 
 def _find_store_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
-    needed = _count_majority(cluster.replicas)
-    if cluster.replicas - 1 < needed:
+    majority = _count_majority(cluster.replicas)
+    if cluster.replicas - 1 < majority:
         takes = f"every region it holds: regions have {cluster.replicas} replica(s)"
         return [
             SinglePoint(n, takes, "give regions three replicas") for n in sorted(cluster.stores, key=natural_sort_key)
         ]
     # A region may have one replica on a lost store already, so the next loss is its second.
-    if cluster.lost and cluster.replicas - 2 < needed:
+    if cluster.lost and cluster.replicas - 2 < majority:
         takes = f"every region that it shares with {_format_names(cluster.lost)}, which does not serve"
         return [
             SinglePoint(n, takes, f"bring back {_format_names(cluster.lost)}")
             for n in sorted(cluster.stores, key=natural_sort_key)
         ]
     thin_regions = Counter(
-        name for names in cluster.holders_by_region.values() if len(names) - 1 < needed for name in names
+        name for names in cluster.holders_by_region.values() if len(names) - 1 < majority for name in names
     )
     return [
         SinglePoint(
@@ -92,52 +92,54 @@ def _find_store_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
 
 def _find_location_points(cluster: ClusterRedundancy) -> list[SinglePoint]:
     """Return the places that may hold so many replicas of a region that the rest is no majority."""
-    found = []
+    points = []
     for key in LOCATION_LABELS:
         stores_by_location: dict[str, list[str]] = {}
         for name, labels in cluster.stores.items():
             if labels.get(key):
                 stores_by_location.setdefault(labels[key], []).append(name)
         for value, names in sorted(stores_by_location.items()):
-            held = min(len(names), cluster.replicas)
+            replica_count = min(len(names), cluster.replicas)
             if key in cluster.location_labels:
                 # PD spreads replicas evenly over these places, so none has more than its share, rounded up.
-                held = min(held, math.ceil(cluster.replicas / len(stores_by_location)))
-            if len(names) > 1 and cluster.replicas - held < _count_majority(cluster.replicas):
+                replica_count = min(replica_count, math.ceil(cluster.replicas / len(stores_by_location)))
+            if len(names) > 1 and cluster.replicas - replica_count < _count_majority(cluster.replicas):
                 if key in cluster.location_labels:
                     remedy = "add another, so that no place holds a majority"
                 else:
                     remedy = f"name {key} in PD's location-labels, so that replicas are kept apart by it"
-                takes = f"up to {held} of {cluster.replicas} replicas of a region ({_format_names(names)})"
-                found.append(SinglePoint(f"{key}={value}", takes, remedy))
-    return found
+                takes = f"up to {replica_count} of {cluster.replicas} replicas of a region ({_format_names(names)})"
+                points.append(SinglePoint(f"{key}={value}", takes, remedy))
+    return points
 
 
 def _find_place_points(cluster: ClusterRedundancy, kind: str, place_by_name: Mapping[str, str]) -> list[SinglePoint]:
     """Return the hosts or zones with whose loss PD or a region may lose its majority."""
-    found = []
+    points = []
     for place in sorted(set(place_by_name.values()), key=natural_sort_key):
         members = [n for n in cluster.answering_members if place_by_name.get(n) == place]
         stores = [n for n in cluster.stores if place_by_name.get(n) == place]
-        left = len(cluster.answering_members) - len(members)
-        if members and left < _count_majority(cluster.members):
+        remaining_count = len(cluster.answering_members) - len(members)
+        if members and remaining_count < _count_majority(cluster.members):
             takes = f"PD's majority: {_format_names(members)} run there"
-            found.append(SinglePoint(f"{kind}:{place}", takes, f"spread the members over three {kind}s"))
-        held = min(len(stores), cluster.replicas)
+            points.append(SinglePoint(f"{kind}:{place}", takes, f"spread the members over three {kind}s"))
+        replica_count = min(len(stores), cluster.replicas)
         shared_labels = {cluster.stores[n].get(kind) for n in stores}
         if len(shared_labels) == 1 and None not in shared_labels:
             continue  # PD knows the place by this label, so it is evaluated as a location
-        if len(stores) > 1 and cluster.replicas - held < _count_majority(cluster.replicas):
-            takes = f"up to {held} of {cluster.replicas} replicas of a region ({_format_names(stores)})"
-            found.append(
+        if len(stores) > 1 and cluster.replicas - replica_count < _count_majority(cluster.replicas):
+            takes = f"up to {replica_count} of {cluster.replicas} replicas of a region ({_format_names(stores)})"
+            points.append(
                 SinglePoint(
                     f"{kind}:{place}", takes, f"label the stores by {kind}, and name the label in PD's location-labels"
                 )
             )
-    return found
+    return points
 
 
 def _format_names(names: Sequence[str]) -> str:
-    ordered = sorted(names, key=natural_sort_key)
-    listed = ", ".join(ordered[:MAX_NAMES])
-    return f"{listed} and {len(ordered) - MAX_NAMES} more" if len(ordered) > MAX_NAMES else listed
+    ordered_names = sorted(names, key=natural_sort_key)
+    listed_names = ", ".join(ordered_names[:MAX_NAMES])
+    return (
+        f"{listed_names} and {len(ordered_names) - MAX_NAMES} more" if len(ordered_names) > MAX_NAMES else listed_names
+    )

@@ -44,13 +44,15 @@ async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -
     for store in stores:
         row = await lab.pd_queries.find_store(store.service)
         version = _VERSION_PATTERN.match(str(row["version"] if row else ""))
-        needed = "{}.{}".format(*MIN_VOLATILE_VERSION)
+        needed_version = "{}.{}".format(*MIN_VOLATILE_VERSION)
         if version is None:
-            raise PlatformError(f"PD does not tell the version of {store.service}; this fault needs TiKV {needed}")
+            raise PlatformError(
+                f"PD does not tell the version of {store.service}; this fault needs TiKV {needed_version}"
+            )
         if (int(version[1]), int(version[2])) < MIN_VOLATILE_VERSION:
             raise PlatformError(
                 f"{store.service} runs TiKV {version[0]}, which would write the changed setting into its "
-                f"configuration file; this fault needs TiKV {needed}"
+                f"configuration file; this fault needs TiKV {needed_version}"
             )
 
 

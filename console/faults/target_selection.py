@@ -92,35 +92,35 @@ def select_targets(
     if SIDES_PATTERN.fullmatch(text):
         raise SelectorError(f"{text}: only cut-between has two sides")
     if text == "majority":
-        fitting = [c for c in instances if c.role in roles]
-        text = f"random:{len(fitting) // 2 + 1}"
-    ordered = sorted(instances, key=lambda c: natural_sort_key(c.service))
+        fitting_instances = [c for c in instances if c.role in roles]
+        text = f"random:{len(fitting_instances) // 2 + 1}"
+    ordered_instances = sorted(instances, key=lambda c: natural_sort_key(c.service))
     may_be_id = len(text) >= MIN_ID_LENGTH
-    exact = [c for c in ordered if text in (c.service, c.name) or (may_be_id and c.id.startswith(text))]
+    exact = [c for c in ordered_instances if text in (c.service, c.name) or (may_be_id and c.id.startswith(text))]
     if exact:
         return exact[:1]
     if text == WHOLE_PD and roles == (Role.PD,):
         text = "pd-leader"
     peers, leader = region_holders or RegionHolders([], None)
     if text == HOTTEST_STORE:
-        return [c for c in ordered if c.service == leader]
+        return [c for c in ordered_instances if c.service == leader]
     if match := REGION_PATTERN.fullmatch(text):
         holders = peers if match["which"] == "stores" else [leader]
-        return [c for c in ordered if c.service in holders]
-    fitting = [c for c in ordered if c.role in roles]
+        return [c for c in ordered_instances if c.service in holders]
+    fitting_instances = [c for c in ordered_instances if c.role in roles]
     if NAMES_PATTERN.fullmatch(text):
-        return _select_names(text, ordered, fitting)
+        return _select_names(text, ordered_instances, fitting_instances)
     if match := PLACE_PATTERN.fullmatch(text):
-        return _select_place(match["kind"], match["place"], fitting, rng)
+        return _select_place(match["kind"], match["place"], fitting_instances, rng)
     if match := LABEL_PATTERN.fullmatch(text):
-        return [c for c in fitting if c.labels.get(match["key"]) == match["value"]]
-    chosen_at_random = _choose_at_random(text, [c for c in fitting if c.running and not c.paused], rng)
+        return [c for c in fitting_instances if c.labels.get(match["key"]) == match["value"]]
+    chosen_at_random = _choose_at_random(text, [c for c in fitting_instances if c.running and not c.paused], rng)
     if chosen_at_random is not None:
         return chosen_at_random
     if text in ROLES_BY_GROUP:
-        return [c for c in fitting if c.role in ROLES_BY_GROUP[text]]
-    named = _find_by_role(text, cluster, ordered)
-    return [c for c in ordered if c.service in named]
+        return [c for c in fitting_instances if c.role in ROLES_BY_GROUP[text]]
+    named_instances = _find_by_role(text, cluster, ordered_instances)
+    return [c for c in ordered_instances if c.service in named_instances]
 
 
 def select_sides(
@@ -128,31 +128,31 @@ def select_sides(
 ) -> tuple[list[InstanceFacts], list[InstanceFacts]]:
     """Return the two sides of a cut. Where only one is named, the other is the next store. Raises SelectorError."""
     if (sides := SIDES_PATTERN.fullmatch(selector.strip())) is None:
-        near = select(selector)
+        near_side = select(selector)
         stores = sorted((c for c in instances if c.role is Role.STORE), key=lambda c: natural_sort_key(c.service))
-        start = stores.index(near[-1]) if near and near[-1] in stores else 0
+        start = stores.index(near_side[-1]) if near_side and near_side[-1] in stores else 0
         in_turn = stores[start:] + stores[:start]  # The first store follows the last.
-        far = [c for c in in_turn if c.running and c not in near][:1]
+        far_side = [c for c in in_turn if c.running and c not in near_side][:1]
     else:
-        near = select(sides["near"])
-        far = select(sides["far"])
-    if near and (not far or any(c in near or c.role is not Role.STORE for c in far)):
+        near_side = select(sides["near"])
+        far_side = select(sides["far"])
+    if near_side and (not far_side or any(c in near_side or c.role is not Role.STORE for c in far_side)):
         raise SelectorError(f"{selector}: the far side must be other stores, as in tikv0~tikv1 or zone:a~zone:b")
-    return near, far
+    return near_side, far_side
 
 
 def _select_names(text: str, instances: Instances, fitting: Instances) -> list[InstanceFacts]:
     """Return the instances with these names; a pattern selects only what the fault can target."""
-    found: dict[str, InstanceFacts] = {}
+    selected: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
         candidates = fitting if is_pattern else instances
-        named = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
-        if not named:
-            there = ", ".join(c.service for c in fitting) or "none"
-            raise SelectorError(f"{name!r} selects nothing; this fault can target {there}")
-        found |= {c.id: c for c in named}
-    return sorted(found.values(), key=lambda c: natural_sort_key(c.service))
+        named_instances = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
+        if not named_instances:
+            candidate_names = ", ".join(c.service for c in fitting) or "none"
+            raise SelectorError(f"{name!r} selects nothing; this fault can target {candidate_names}")
+        selected |= {c.id: c for c in named_instances}
+    return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
 
 
 def _select_place(kind: str, place: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts]:
@@ -163,8 +163,8 @@ def _select_place(kind: str, place: str, fitting: Instances, rng: random.Random)
         raise SelectorError(f"{kind}:{place}: {_REASON_WITHOUT_PLACES[kind]}")
     if place != ANY_PLACE and place not in places:
         raise SelectorError(f"{kind}:{place}: there is no such {kind} (there are: {', '.join(places)})")
-    chosen = rng.choice(places) if place == ANY_PLACE else place
-    return [c for c in fitting if place_by_id[c.id] == chosen]
+    chosen_place = rng.choice(places) if place == ANY_PLACE else place
+    return [c for c in fitting if place_by_id[c.id] == chosen_place]
 
 
 def _choose_at_random(text: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts] | None:
@@ -175,10 +175,12 @@ def _choose_at_random(text: str, fitting: Instances, rng: random.Random) -> list
                 fitting = [c for c in fitting if c.role is Role(role)]
             elif pattern is not RANDOM_PATTERN:
                 fitting = [c for c in fitting if c.role is Role.STORE] or fitting
-            wanted = count(match, len(fitting))
+            wanted_count = count(match, len(fitting))
             if match.groupdict().get("seed"):
                 rng = random.Random(int(match["seed"]))
-            return sorted(rng.sample(fitting, min(wanted, len(fitting))), key=lambda c: natural_sort_key(c.service))
+            return sorted(
+                rng.sample(fitting, min(wanted_count, len(fitting))), key=lambda c: natural_sort_key(c.service)
+            )
     return None
 
 
@@ -191,10 +193,10 @@ def _count_share(match: re.Match[str], among: int) -> int:
 
 def _parse_count(match: re.Match[str], among: int) -> int:
     del among
-    wanted = int(match["n"] or 1)
-    if wanted < 1:
+    wanted_count = int(match["n"] or 1)
+    if wanted_count < 1:
         raise SelectorError(f"{match[0]}: at least one target")
-    return wanted
+    return wanted_count
 
 
 _Count = Callable[[re.Match[str], int], int]

@@ -70,7 +70,7 @@ class WatchdogState:
         """Take or renew the lease. Returns False if another watchdog holds it, and True if it cannot be written."""
         try:
             await self.db.attach()
-            other = await acquire_lease(self.db, self.lab.id, WATCHDOG_LEASE, self.holder_name, LEASE_S)
+            other_holder = await acquire_lease(self.db, self.lab.id, WATCHDOG_LEASE, self.holder_name, LEASE_S)
             await self.journal.write_pending()
         except StorageError as error:
             if self.can_renew:
@@ -78,7 +78,7 @@ class WatchdogState:
             self.can_renew = False
             return True
         self.can_renew = True
-        return other is None
+        return other_holder is None
 
     async def read_live(self) -> None:
         """Read the live injections and the console's lease."""
@@ -108,24 +108,26 @@ class WatchdogState:
         if now - self.ends_checked_at < revert_procedure.END_PERIOD_S:
             return {}
         self.ends_checked_at = now
-        detached = [i for i in self.live if i.owner == DETACHED_OWNER]
-        reasons = await asyncio.gather(*(revert_procedure.find_early_end(self.lab, i) for i in detached))
+        detached_injections = [i for i in self.live if i.owner == DETACHED_OWNER]
+        reasons = await asyncio.gather(*(revert_procedure.find_early_end(self.lab, i) for i in detached_injections))
         if any(reasons):
             await self.read_live()  # a revert that began meanwhile ends a fault too
         in_force = {i.id for i in self.live if i.state is InjectionState.VERIFIED}
-        return {i.id: reason for i, reason in zip(detached, reasons, strict=True) if reason and i.id in in_force}
+        return {
+            i.id: reason for i, reason in zip(detached_injections, reasons, strict=True) if reason and i.id in in_force
+        }
 
     async def find_landed(self) -> list[Injection]:
         """Return the watched injections whose late call has taken effect."""
         now = time.monotonic()
-        landed = []
+        landed_injections = []
         for injection in self.live:
             is_check_due = now - self.checked_at.get(injection.id, 0.0) >= CHECK_INTERVAL_S
             if injection.state is InjectionState.WATCHED and is_check_due:
                 self.checked_at[injection.id] = now
                 if not await revert_procedure.is_still_reverted(self.lab, self.journal, injection):
-                    landed.append(injection)
-        return landed
+                    landed_injections.append(injection)
+        return landed_injections
 
 
 def _is_overdue(injection: Injection) -> bool:
@@ -141,25 +143,27 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
     stop = stop or asyncio.Event()
     state = WatchdogState(lab, db)
     quiet_since = time.monotonic()
-    reverted = 0
+    reverted_count = 0
     while not stop.is_set():
         if not await state.renew_lease():
-            return reverted
+            return reverted_count
         await state.read_live()
         try:
             reasons = await state.find_early_ends()
             due = [i for i in state.list_overdue() if i.state is not InjectionState.WATCHED] + await state.find_landed()
             reasons |= {i.id: _explain_revert(i) for i in due}
             if reasons:
-                reverted += await _revert_due(state, reasons)
+                reverted_count += await _revert_due(state, reasons)
         except (StorageError, PlatformError) as error:
             _log.warning("%s", error)
         await state.read_live()
-        left = [i for i in state.live if not i.state.stuck]
-        if left:
+        unreverted = [i for i in state.live if not i.state.stuck]
+        if unreverted:
             quiet_since = time.monotonic()
-        if left and all(i.boot == read_boot_id() and read_boot_clock() - i.expires_boot > GIVE_UP_S for i in left):
-            _log.error("given up: %d injection(s), and the engine has been away too long", len(left))
+        if unreverted and all(
+            i.boot == read_boot_id() and read_boot_clock() - i.expires_boot > GIVE_UP_S for i in unreverted
+        ):
+            _log.error("given up: %d injection(s), and the engine has been away too long", len(unreverted))
             break  # the next console and `revert` continue from the journal
         # A result that is not written yet exists only in this process, so it stays much longer for that.
         max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
@@ -170,12 +174,12 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
                 await stop.wait()
     with contextlib.suppress(StorageError):
         await release_lease(db, lab.id, WATCHDOG_LEASE, state.holder_name)
-    return reverted
+    return reverted_count
 
 
 def _explain_revert(injection: Injection) -> str:
-    why = describe_expiry(injection) if is_expired(injection) else "its console is gone"
-    return f"{why}, so the watchdog reverts it"
+    reason = describe_expiry(injection) if is_expired(injection) else "its console is gone"
+    return f"{reason}, so the watchdog reverts it"
 
 
 async def _revert_due(state: WatchdogState, reasons: dict[str, str]) -> int:
@@ -211,8 +215,8 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
     process: subprocess.Popen[bytes] | None = None
     log = database.with_name(LOG_NAME)
     while True:
-        watching = await find_holder(db, lab, WATCHDOG_LEASE)
-        if watching is not None and watching.alive:
+        current_watchdog = await find_holder(db, lab, WATCHDOG_LEASE)
+        if current_watchdog is not None and current_watchdog.alive:
             return
         if process is not None and process.poll():
             raise OSError(f"the watchdog ended with code {process.returncode}; see {log}")
@@ -230,13 +234,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="chaos-console watchdog")
     for name in ("--database", "--docker-host", "--project", "--lab"):
         parser.add_argument(name, required=True)
-    given = parser.parse_args(read_arguments())
-    os.dup2(open_log(Path(given.database)), sys.stderr.fileno())  # one that stood by began without a log
+    arguments = parser.parse_args(read_arguments())
+    os.dup2(open_log(Path(arguments.database)), sys.stderr.fileno())  # one that stood by began without a log
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     _log.setLevel(logging.INFO)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    asyncio.run(_run_process(Path(given.database), given.docker_host, given.project, given.lab))
+    asyncio.run(_run_process(Path(arguments.database), arguments.docker_host, arguments.project, arguments.lab))
 
 
 async def _run_process(database: Path, address: str, project: str, lab_id: str) -> None:

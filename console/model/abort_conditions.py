@@ -52,8 +52,8 @@ class AbortCondition:
 
     def __str__(self) -> str:
         unit = f" {self.unit}" if self.unit in ("ms", "s") else self.unit
-        held = f" for {self.hold_s:g} s" if self.hold_s else ""
-        return f"{self.metric} {'<' if self.below else '>'} {self.value:g}{unit}{held}"
+        hold_text = f" for {self.hold_s:g} s" if self.hold_s else ""
+        return f"{self.metric} {'<' if self.below else '>'} {self.value:g}{unit}{hold_text}"
 
 
 def parse_condition(text: str) -> AbortCondition:
@@ -66,8 +66,8 @@ def parse_condition(text: str) -> AbortCondition:
     if metric not in _UNITS_BY_METRIC:
         raise AbortError(f"abort condition {text!r}: no metric {metric!r}; there are {', '.join(_UNITS_BY_METRIC)}")
     if unit not in _UNITS_BY_METRIC[metric]:
-        wanted = " or ".join(u or "no unit" for u in _UNITS_BY_METRIC[metric])
-        raise AbortError(f"abort condition {text!r}: {metric} is measured in {wanted}")
+        wanted_units = " or ".join(u or "no unit" for u in _UNITS_BY_METRIC[metric])
+        raise AbortError(f"abort condition {text!r}: {metric} is measured in {wanted_units}")
     return AbortCondition(metric, match["op"] == "<", float(match["value"]), unit, float(match["hold"] or 0))
 
 
@@ -95,7 +95,7 @@ class AbortWatch:
     def check_cluster(self, cluster: Cluster) -> tuple[AbortWatch, TrippedCondition | None]:
         """Return the watch updated with this cluster, and the first condition that has been true for long enough."""
         since: dict[AbortCondition, float] = {}
-        tripped: TrippedCondition | None = None
+        tripped_condition: TrippedCondition | None = None
         moves = self.moves
         if any(c.metric == "moving" for c in self.conditions):
             moves = moves.add_look(cluster.t, hash_placement(cluster), has_cause=moves.placement is None)
@@ -107,9 +107,9 @@ class AbortWatch:
                 value = max(value, moves.seconds)
             if (value < condition.value) if condition.below else (value > condition.value):
                 began = since[condition] = self.since.get(condition, cluster.t)
-                if tripped is None and cluster.t - began >= condition.hold_s:
-                    tripped = TrippedCondition(condition, value, began)
-        return replace(self, since=since, moves=moves), tripped
+                if tripped_condition is None and cluster.t - began >= condition.hold_s:
+                    tripped_condition = TrippedCondition(condition, value, began)
+        return replace(self, since=since, moves=moves), tripped_condition
 
 
 def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions: Iterable[str] = ()) -> AbortWatch:
@@ -117,12 +117,14 @@ def start_watch(conditions: Iterable[str], cluster: Cluster, default_conditions:
 
     Raises AbortError for a text that is no condition, and for a share of the throughput where there was none before.
     """
-    requested = [parse_condition(t) for t in conditions]
+    requested_conditions = [parse_condition(t) for t in conditions]
     ops = measure_baseline_ops(cluster)
-    for condition in requested:
+    for condition in requested_conditions:
         if condition.metric == "throughput" and condition.unit == "%" and not ops:
             raise AbortError(f"abort condition {condition}: there is no throughput to take a share of")
-    return AbortWatch(tuple(dict.fromkeys([*requested, *(parse_condition(t) for t in default_conditions)])), ops)
+    return AbortWatch(
+        tuple(dict.fromkeys([*requested_conditions, *(parse_condition(t) for t in default_conditions)])), ops
+    )
 
 
 def measure_condition(condition: AbortCondition, cluster: Cluster, ops: float | None) -> float | None:

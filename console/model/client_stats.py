@@ -265,8 +265,8 @@ def _measure_gap(
     A client has not ended if its requests came back, or if the console's own reads stalled too after `began`.
     """
     last_t = (*gap.low, *gap.after)[-1].t
-    stalled = (result for result in rounds if result.is_stall and onset < result.t <= last_t)
-    last_attempts = [result.t - result.seconds / 2 for result in stalled]
+    stalled_rounds = (result for result in rounds if result.is_stall and onset < result.t <= last_t)
+    last_attempts = [result.t - result.seconds / 2 for result in stalled_rounds]
     if not gap.after and max(last_attempts, default=began) <= began:
         return 0.0
     counted_s = _sum_missing_s((*gap.before, *gap.low, *gap.after), baseline_ops)

@@ -44,8 +44,8 @@ def describe_wait(cluster: Cluster) -> str:
     for role in SERVER_ROLES:
         components = evaluate_components(cluster, role)
         word = role.plural
-        if (well := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
-            return f"{well} of {len(components)} {word} are up" if components else f"no {word} are known yet"
+        if (healthy_count := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
+            return f"{healthy_count} of {len(components)} {word} are up" if components else f"no {word} are known yet"
     return _describe_client(cluster) or _describe_replicas(cluster)
 
 
@@ -58,7 +58,7 @@ def _describe_client(cluster: Cluster) -> str:
         return "the client has not reported an operation yet"
     if load.finished or load.counters.is_loading:
         total = load.properties.get("recordcount", "")
-        of = f" of {whole:,}" if (whole := parse_whole(total)) else ""
+        of = f" of {total_count:,}" if (total_count := parse_whole(total)) else ""
         return f"{LOADING_WORDS}: {load.counters.count:,}{of} records"
     latest = load.intervals[-WORKING_INTERVALS:]
     is_working = len(latest) == WORKING_INTERVALS and all(i.count and not i.errors for i in latest)
@@ -72,10 +72,10 @@ def _describe_replicas(cluster: Cluster) -> str:
     if not regions.total:
         return "PD has not counted the regions yet"
     replicas = cluster.config.get("replicate", {}).get("max-replicas")
-    wanted = regions.total * min(replicas if isinstance(replicas, int) else DEFAULT_REPLICAS, len(stores))
+    wanted_replicas = regions.total * min(replicas if isinstance(replicas, int) else DEFAULT_REPLICAS, len(stores))
     present = sum(store.regions or 0 for store in stores) - regions.counts.get("pending-peer", 0)
-    if present < wanted:
-        return f"the regions have {present:,} of {wanted:,} replicas"
+    if present < wanted_replicas:
+        return f"the regions have {present:,} of {wanted_replicas:,} replicas"
     is_promoting = any("promote" in operator for operator in cluster.operators)
     return "new replicas are becoming voters" if is_promoting or regions.leaderless else ""
 
@@ -97,15 +97,15 @@ def evaluate_level(cluster: Cluster, incidents: Sequence[Incident]) -> Level:
     """Return the level of the cluster while these incidents are known."""
     if is_unobservable(cluster):
         return Level.BLIND
-    confirmed = list_open(incidents)
-    if find_lost_majority(cluster) is not None or any(CHECKED_COMPONENT in i.components for i in confirmed):
+    confirmed_incidents = list_open(incidents)
+    if find_lost_majority(cluster) is not None or any(CHECKED_COMPONENT in i.components for i in confirmed_incidents):
         return Level.RED
-    if not confirmed:
+    if not confirmed_incidents:
         if is_load_stalled(cluster):
             return Level.ORANGE
         return Level.YELLOW if list_failing(cluster) or find_health_problems(cluster) else Level.GREEN
-    is_noticed = any(f.active and f.symptom in CLIENT_SYMPTOMS for i in confirmed for f in i.findings)
-    return Level.ORANGE if is_noticed or len(confirmed) > 1 else Level.YELLOW
+    is_noticed = any(f.active and f.symptom in CLIENT_SYMPTOMS for i in confirmed_incidents for f in i.findings)
+    return Level.ORANGE if is_noticed or len(confirmed_incidents) > 1 else Level.YELLOW
 
 
 def list_open(incidents: Sequence[Incident]) -> list[Incident]:
@@ -121,17 +121,17 @@ def find_reasons(cluster: Cluster, incidents: Sequence[Incident]) -> list[Health
         if not is_console_delayed(cluster) and _is_majority_only_unheard(cluster):
             reason = "most stores do not answer the console in time, though PD hears them"
         return [HealthProblem(UNKNOWN_STATE, "", f"the state of the cluster is unknown: {reason}")]
-    named = {component for i in list_open(incidents) for component in i.components}
-    lost = find_lost_majority(cluster)
+    named_components = {component for i in list_open(incidents) for component in i.components}
+    lost_majority = find_lost_majority(cluster)
     reasons = list[HealthProblem]()
-    if lost is not None:
-        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost.plural} are lost"))
+    if lost_majority is not None:
+        reasons.append(HealthProblem(LOST_MAJORITY, "", f"more than half of the {lost_majority.plural} are lost"))
     if is_load_stalled(cluster):
         reasons.append(HealthProblem("stalled", "", "clients send requests, and none succeeds"))
     reasons += [
         HealthProblem(h.condition.value, h.name, f"{h.name} is {h.condition.value}: {h.why}")
         for h in list_failing(cluster)
-        if h.name not in named
+        if h.name not in named_components
     ]
     return reasons + find_health_problems(cluster)
 
@@ -256,7 +256,9 @@ def describe_console_delay(cluster: Cluster) -> str:
     if not is_console_delayed(cluster):
         return ""
     observer = cluster.observer
-    waiting = (
+    load_text = (
         f", {observer.load:.0f} processes want each core" if observer.load is not None and observer.load > 2 else ""
     )
-    return f"this machine has no time for the console: its own pulse was {observer.late_ms / 1000:.1f} s late{waiting}"
+    return (
+        f"this machine has no time for the console: its own pulse was {observer.late_ms / 1000:.1f} s late{load_text}"
+    )

@@ -116,12 +116,12 @@ def build_cluster_status(view: View) -> ClusterStatus:
     series = build_throughput_series(view.cluster, view.incidents)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
     state = _evaluate_state(view, causes, unhealthy_components, client_state)
-    lost = frozenset(
+    lost_components = frozenset(
         name
         for name, component_status in unhealthy_components.items()
         if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
     )
-    status = ClusterStatus(causes, unhealthy_components, series, client_state, state, lost, is_unknown)
+    status = ClusterStatus(causes, unhealthy_components, series, client_state, state, lost_components, is_unknown)
     _LastStatus.built = (view, status)
     return status
 
@@ -159,19 +159,19 @@ def _is_momentary(injection: Injection) -> bool:
 def _find_unhealthy_components(cluster: Cluster, causes: Sequence[OpenCause]) -> dict[str, ComponentStatus]:
     """Return the status of each unhealthy component: a diagnosis that names it, else what it shows itself."""
     healths = (health for role in SERVER_ROLES for health in evaluate_components(cluster, role, voters=False))
-    shown = {
+    statuses = {
         health.name: component_status
         for health in healths
         if (component_status := read_component_status(cluster, health)) is not None
     }
-    unhealthy_components = dict(shown)
+    unhealthy_components = dict(statuses)
     # Later entries win: a cause that lasts over one that has ended, and a sure one over a suspicion.
     for cause in sorted(causes, key=lambda each: (not each.is_over, each.incident.sure)):
         diagnosis = cause.diagnosis
         for name in cause.incident.components or diagnosis.component.split(","):
             if name not in cluster.probes and name not in cluster.stores and name not in cluster.instances:
                 continue  # it is the data, the host, or PD as a whole
-            component_status = _choose_status(cause, name, shown.get(name))
+            component_status = _choose_status(cause, name, statuses.get(name))
             if diagnosis.fault in _ORDERLY_ENDS and component_status.is_lost and _is_running(cluster, name):
                 component_status = STOPPING
             unhealthy_components[name] = (
@@ -198,15 +198,15 @@ def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -
 
 
 def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
-    who = "reads" if series.is_by_reads else "clients"
+    subject = "reads" if series.is_by_reads else "clients"
     loss = series.present_loss
     if loss is not None and loss.stall.present_s:
-        return State(Impact.STALLED, f"{who} stalled for {format_duration(loss.stall.present_s)}")
+        return State(Impact.STALLED, f"{subject} stalled for {format_duration(loss.stall.present_s)}")
     began = min((cause.incident.began for cause in causes), default=None)
     if loss is not None:
-        return State(Impact.SLOWED, f"{who} slowed")
+        return State(Impact.SLOWED, f"{subject} slowed")
     if began is not None and build_client_stats(cluster, began, None).is_slowed:
-        return State(Impact.SLOWED, f"{who} wait longer")  # at the usual rate
+        return State(Impact.SLOWED, f"{subject} wait longer")  # at the usual rate
     return None
 
 
@@ -244,8 +244,12 @@ def _describe_unhealthy(cluster: Cluster, unhealthy_components: Mapping[str, Com
         for name, component_status in unhealthy_components.items()
         if not component_status.is_over
     }
-    sure = {name for name, component_status in present.items() if component_status.is_sure}
-    groups = {"lost": {name for name in sure if present[name].is_lost}, "impaired": sure, "suspect": set(present)}
+    confirmed_names = {name for name, component_status in present.items() if component_status.is_sure}
+    groups = {
+        "lost": {name for name in confirmed_names if present[name].is_lost},
+        "impaired": confirmed_names,
+        "suspect": set(present),
+    }
     roles = sorted(SERVER_ROLES, key=lambda role: role is not Role.STORE)
     for word, names in groups.items():
         if names:

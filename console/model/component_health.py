@@ -117,8 +117,8 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
-    if condition is not Condition.LOST and (doubting := _list_doubting(cluster, name)):
-        return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting, "unhealthy"))
+    if condition is not Condition.LOST and (doubting_members := _list_doubting(cluster, name)):
+        return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
 
 
@@ -129,15 +129,11 @@ def evaluate_component(cluster: Cluster, name: str, role: Role) -> ComponentHeal
     if role is Role.PD:
         return evaluate_member(cluster, name)
     port = _evaluate_port(_choose_probe(cluster, name))
-    evaluated = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
+    health = _evaluate_instance(cluster, name) or _evaluate_unobservable(cluster, name, port) or port
     pd = cluster.stores[name].pd if name in cluster.stores else None  # of a TiFlash
-    if (
-        (evaluated is None or evaluated[0] is Condition.WELL)
-        and pd is not None
-        and pd.state in ("Disconnected", "Down")
-    ):
-        evaluated = Condition.ILL, f"PD calls it {pd.state}"
-    return ComponentHealth(name, role, *(evaluated or _evaluate_unprobed(cluster, name, role)))
+    if (health is None or health[0] is Condition.WELL) and pd is not None and pd.state in ("Disconnected", "Down"):
+        health = Condition.ILL, f"PD calls it {pd.state}"
+    return ComponentHealth(name, role, *(health or _evaluate_unprobed(cluster, name, role)))
 
 
 def _evaluate_unprobed(cluster: Cluster, name: str, role: Role) -> tuple[Condition, str]:
@@ -255,22 +251,22 @@ def answers_directly(published: Probe, direct: Probe) -> bool:
 
 
 def _choose_probe(cluster: Cluster, name: str) -> Probe:
-    published = cluster.get_port_probe(name)
+    published_probe = cluster.get_port_probe(name)
     direct = cluster.get_probe(name, "direct")
-    return direct if answers_directly(published, direct) else published
+    return direct if answers_directly(published_probe, direct) else published_probe
 
 
 def _never_answered_as_pd(probes: Mapping[str, Probe]) -> bool:
     """Return whether a port never gave the answers that every PD member gives: another program listens there, or it
     refuses the console."""
-    asked = [p for k in ("stores", "members") if (p := probes.get(k)) is not None]
-    return bool(asked) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in asked)
+    member_probes = [p for k in ("stores", "members") if (p := probes.get(k)) is not None]
+    return bool(member_probes) and all(p.last_ok is None and p.misses >= MISSES_UNTIL_LOST for p in member_probes)
 
 
 def _evaluate_by_others(cluster: Cluster, name: str) -> tuple[Condition, str] | None:
     """Evaluate a member that cannot be reached from here by the views of the others."""
-    trusting = sorted(o.name for o in cluster.members.values() if o.name != name and o.health.get(name))
-    return (Condition.WELL, _format_views(trusting, "healthy")) if trusting else None
+    trusting_members = sorted(o.name for o in cluster.members.values() if o.name != name and o.health.get(name))
+    return (Condition.WELL, _format_views(trusting_members, "healthy")) if trusting_members else None
 
 
 def _format_views(members: list[str], view: str) -> str:
@@ -287,8 +283,8 @@ def _list_doubting(cluster: Cluster, name: str) -> list[str]:
         for other in cluster.members.values()
         if other.name != name and name in other.health and not cluster.get_port_probe(other.name).lost
     }
-    doubting = sorted(n for n, healthy in views.items() if not healthy)
-    return doubting if len(doubting) * 2 > len(views) else []
+    doubting_members = sorted(n for n, healthy in views.items() if not healthy)
+    return doubting_members if len(doubting_members) * 2 > len(views) else []
 
 
 def has_votes(store: PdStore | None) -> bool:
@@ -305,16 +301,16 @@ def is_stranger(cluster: Cluster, name: str) -> bool:
     if instance is None or instance.role not in (Role.STORE, Role.PD):
         return False
     if instance.role is Role.PD:
-        listed = set(cluster.member_names.values())
-        if len(listed) != cluster.member_count:
+        listed_names = set(cluster.member_names.values())
+        if len(listed_names) != cluster.member_count:
             return False
     elif name in cluster.stores and cluster.stores[name].pd is not None:
         return False
     else:
-        listed = {n for n, s in cluster.stores.items() if s.pd is not None}
-    if name in listed or not listed <= cluster.instances.keys():
+        listed_names = {n for n, s in cluster.stores.items() if s.pd is not None}
+    if name in listed_names or not listed_names <= cluster.instances.keys():
         return False
-    return any(cluster.instances[n].state != "removed" for n in listed)  # else the list is of an earlier cluster
+    return any(cluster.instances[n].state != "removed" for n in listed_names)  # else the list is of an earlier cluster
 
 
 def is_leftover(cluster: Cluster, name: str) -> bool:
@@ -362,17 +358,17 @@ class _HealthCache:
 
 def evaluate_components(cluster: Cluster, role: Role, *, voters: bool = True) -> list[ComponentHealth]:
     """Evaluate every server of a role, in natural order."""
-    evaluated_cluster, known = _HealthCache.last
+    evaluated_cluster, cache = _HealthCache.last
     if evaluated_cluster is not cluster:
-        known = {}
-        _HealthCache.last = cluster, known
-    if (role, voters) not in known:
+        cache = {}
+        _HealthCache.last = cluster, cache
+    if (role, voters) not in cache:
         names = list_components(cluster, role, voters=voters)
         if role is Role.STORE:
-            known[role, voters] = _evaluate_stores(cluster, names)
+            cache[role, voters] = _evaluate_stores(cluster, names)
         else:
-            known[role, voters] = [evaluate_component(cluster, name, role) for name in names]
-    return list(known[role, voters])
+            cache[role, voters] = [evaluate_component(cluster, name, role) for name in names]
+    return list(cache[role, voters])
 
 
 def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth]:
@@ -381,18 +377,24 @@ def _evaluate_stores(cluster: Cluster, names: list[str]) -> list[ComponentHealth
     `evaluate_store` looks at nothing else, except at the load of the host for a silent one.
     """
     before = _HealthCache.by_store
-    evaluated = {}
+    healths = {}
     for name in names:
         store = cluster.stores.get(name)
         instance = cluster.instances.get(name)
-        known = before.get(name)
+        known_health = before.get(name)
         probes = cluster.get_probes(name)
         is_silent = any(probe.reach is Reach.SILENT for probe in probes.values())
-        if is_silent or known is None or known[0] is not store or known[1] is not instance or known[2] is not probes:
-            known = store, instance, probes, evaluate_store(cluster, name)
-        evaluated[name] = known
-    _HealthCache.by_store = evaluated
-    return [health for *_, health in evaluated.values()]
+        if (
+            is_silent
+            or known_health is None
+            or known_health[0] is not store
+            or known_health[1] is not instance
+            or known_health[2] is not probes
+        ):
+            known_health = store, instance, probes, evaluate_store(cluster, name)
+        healths[name] = known_health
+    _HealthCache.by_store = healths
+    return [health for *_, health in healths.values()]
 
 
 def list_serving_stores(cluster: Cluster) -> list[str]:

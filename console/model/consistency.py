@@ -157,10 +157,10 @@ class CheckState(Struct, frozen=True):
 
     def evaluate_window(self, began: float, ended: float) -> Analysis:
         """Return the verdict on a fault that lasted from `began` to `ended`: valid only if enough operations met it."""
-        met = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended)
-        if self.analysis.verdict is not Verdict.VALID or met >= MIN_TESTED_OPERATIONS:
+        tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended)
+        if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
-        reason = f"{pluralize(met, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
+        reason = f"{pluralize(tested_count, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
         return Analysis(Verdict.NOT_TESTED, reason, (), self.analysis.checked, self.analysis.unknown)
 
 

@@ -8,8 +8,8 @@ from .vocabulary import FaultWord
 
 def find_answer_word(injected: str) -> str:
     """Return the word of a correct diagnosis for an injected fault; an unknown word is returned as it is."""
-    same = SAME_AS.get(injected)
-    return same.word.value if same is not None else injected
+    equivalents = SAME_AS.get(injected)
+    return equivalents.word.value if equivalents is not None else injected
 
 
 def is_correct_diagnosis(diagnosed: str, injected: str) -> bool:

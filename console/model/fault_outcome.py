@@ -37,8 +37,8 @@ class FaultOutcome:
             return NOT_INJECTED
         if self.detected_s is None:
             return "not seen"
-        seen = f"seen in {self.detected_s:.1f} s"
-        return f"{seen}, {NOT_NAMED}" if self.is_unnamed else seen
+        detection_text = f"seen in {self.detected_s:.1f} s"
+        return f"{detection_text}, {NOT_NAMED}" if self.is_unnamed else detection_text
 
 
 def build_outcome(timer: Timer, view: View) -> FaultOutcome:

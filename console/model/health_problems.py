@@ -58,25 +58,25 @@ def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
 
 def _find_restarting(cluster: Cluster, stores: Mapping[str, PdStore]) -> list[HealthProblem]:
     """Return the stores that keep restarting, of those that only PD shows: the deaths of an instance are incidents."""
-    found = []
+    problems = []
     for name, pd in stores.items():
         if pd.restarted_at and name not in cluster.instances:
             starts = sum(pd.at - t < RESTARTS_WINDOW_S for t in pd.restarted_at)
             if starts > 1:
                 text = f"{name} keeps restarting: PD saw {starts} starts within {RESTARTS_WINDOW_S / 60:g} minutes"
-                found.append(HealthProblem("restarting", name, text))
-    return found
+                problems.append(HealthProblem("restarting", name, text))
+    return problems
 
 
 def _find_instance_problems(cluster: Cluster) -> list[HealthProblem]:
     """Return the components that have never started, and the cluster's other servers that have died."""
-    found = []
+    problems = []
     for name, c in cluster.instances.items():
         if c.role is Role.OTHER and _has_died(c) and (server := _name_server(c)):
-            found.append(HealthProblem("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
+            problems.append(HealthProblem("dead-server", name, f"{name}, the cluster's {server}, {_describe_death(c)}"))
         elif c.role is not Role.OTHER and c.reason and c.state == "created":
-            found.append(HealthProblem("pending", name, f"{name} {c.reason}"))
-    return found
+            problems.append(HealthProblem("pending", name, f"{name} {c.reason}"))
+    return problems
 
 
 def _has_died(instance: Instance) -> bool:
@@ -101,16 +101,16 @@ def _describe_death(instance: Instance) -> str:
 def _find_store_problems(
     name: str, free: str | None, size: str | None, slow_score: int | None
 ) -> tuple[HealthProblem, ...]:
-    found = []
+    problems = []
     available = parse_size(free)
     capacity = parse_size(size)
     if available is not None and capacity and available < (reserve := find_reserve(capacity)):
-        left = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
-        text = f"{name} has {left}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
-        found.append(HealthProblem("low-space", name, text))
+        space_text = f"{format_size(available)} of its disk left" if available else "no space left on its disk"
+        text = f"{name} has {space_text}; TiKV refuses writes below its reserve, by default {format_size(reserve)}"
+        problems.append(HealthProblem("low-space", name, text))
     if (slow_score or 0) >= SLOW_SCORE:
-        found.append(HealthProblem("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
-    return tuple(found)
+        problems.append(HealthProblem("slow-store", name, f"PD calls {name} slow, by the worst score there is"))
+    return tuple(problems)
 
 
 def find_reserve(capacity: float) -> float:
@@ -144,7 +144,7 @@ def is_tombstone(store: PdStore | None) -> bool:
 def list_notes(cluster: Cluster) -> list[str]:
     """Return one line for each state that is worth a look and no problem: a store that is taken out on purpose, a
     instance whose own health check fails, another one of the project that has died."""
-    leaving = [
+    leaving_stores = [
         f"{name} is leaving: {s.pd.regions or 0} regions to move"
         for name, s in sorted(cluster.stores.items(), key=lambda x: natural_sort_key(x[0]))
         if s.pd is not None and is_leaving(s.pd)
@@ -152,7 +152,7 @@ def list_notes(cluster: Cluster) -> list[str]:
     unhealthy = sorted((n for n, c in cluster.instances.items() if c.unhealthy), key=natural_sort_key)
     dead = [c for c in cluster.instances.values() if c.role is Role.OTHER and _has_died(c) and not _name_server(c)]
     return [
-        *leaving,
+        *leaving_stores,
         *cluster.platform_notes,
         *filter(None, (describe_unlisted(cluster, role) for role in VOTING_ROLES)),
         *(f"{name}: the health check of its container fails" for name in unhealthy),
@@ -174,11 +174,11 @@ def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
 
 def describe_unlisted(cluster: Cluster, role: Role) -> str:
     """Return a sentence on the stores or members that PD lists and the platform does not; empty if there are none."""
-    if not (unlisted := list_unlisted(cluster, role)):
+    if not (unlisted_components := list_unlisted(cluster, role)):
         return ""
     total = len(_list_pd_voters(cluster, role))
-    counted = f"{total - len(unlisted)} of the {total} {role.plural}"
-    return f"the console has the processes of {counted} that PD lists: {cluster.traits.unlisted_reason}"
+    count_text = f"{total - len(unlisted_components)} of the {total} {role.plural}"
+    return f"the console has the processes of {count_text} that PD lists: {cluster.traits.unlisted_reason}"
 
 
 def _list_pd_voters(cluster: Cluster, role: Role) -> set[str]:

@@ -104,9 +104,9 @@ class Incident:
         with `since` and `until` the first one between them. To see only the aftermath is no detection."""
         first: dict[str, float] = {}
         for f in self.findings:
-            seen = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
-            if seen and not (f.is_aftermath or f.is_left_over):
-                first[f.vantage.value] = min(first.get(f.vantage.value, math.inf), *seen)
+            seen_times = [t for t in (f.seen, f.again) if t is not None and since <= t <= until]
+            if seen_times and not (f.is_aftermath or f.is_left_over):
+                first[f.vantage.value] = min(first.get(f.vantage.value, math.inf), *seen_times)
         return first
 
     def find_pd_notice(self, since: float = -math.inf, until: float = math.inf) -> float | None:
@@ -115,8 +115,8 @@ class Incident:
 
     def keep_pd_statements(self) -> Incident:
         """Return the incident with only those findings that PD itself has stated."""
-        stated = (f for f in self.findings if f.vantage is Vantage.PD and f.symptom not in _SIGNS_IN_PD_DATA)
-        return replace(self, findings=tuple(stated))
+        pd_statements = (f for f in self.findings if f.vantage is Vantage.PD and f.symptom not in _SIGNS_IN_PD_DATA)
+        return replace(self, findings=tuple(pd_statements))
 
     @property
     def component(self) -> str:

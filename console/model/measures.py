@@ -175,8 +175,8 @@ def _measure_throughput(cluster: Cluster) -> float | None:
 
 def _measure_errors(cluster: Cluster) -> float | None:
     last = find_last_interval(cluster)
-    done = last.count + last.errors if last is not None else 0
-    return 100 * last.errors / done if last is not None and done else None
+    operation_count = last.count + last.errors if last is not None else 0
+    return 100 * last.errors / operation_count if last is not None and operation_count else None
 
 
 def _measure_latency(cluster: Cluster) -> float | None:
@@ -209,8 +209,12 @@ def measure_outdated_coverage(cluster: Cluster) -> float:
 def _measure_imbalance(cluster: Cluster) -> float | None:
     """Return the spread of the stores' numbers of region peers, as a share of their mean; near 0 all are balanced."""
     peer_counts = [s.pd.regions for s in cluster.stores.values() if s.pd is not None and has_votes(s.pd)]
-    known = [n for n in peer_counts if n is not None]
-    return 100 * (max(known) - min(known)) / statistics.mean(known) if len(known) > 1 and any(known) else None
+    known_counts = [n for n in peer_counts if n is not None]
+    return (
+        100 * (max(known_counts) - min(known_counts)) / statistics.mean(known_counts)
+        if len(known_counts) > 1 and any(known_counts)
+        else None
+    )
 
 
 def _measure_moving_time(cluster: Cluster) -> float | None:

@@ -53,8 +53,8 @@ def is_urgent(obs: Observation) -> bool:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)
     if obs.src in PLATFORM_SOURCES:
         return obs.kind in ("event", "containers", CRASH_LOG_KIND)
-    answered = obs.src != CONSOLE and not obs.kind.endswith("metrics") and isinstance(obs.data, dict)
-    return answered and obs.data.get("status") != 200
+    is_response = obs.src != CONSOLE and not obs.kind.endswith("metrics") and isinstance(obs.data, dict)
+    return is_response and obs.data.get("status") != 200
 
 
 class Reach(StrEnum):

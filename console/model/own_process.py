@@ -37,10 +37,10 @@ FILES_PER_STORE = 4
 def allow_files_for(stores: int) -> None:
     """Raise the limit to what so many stores need, as far as the system allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = FILES_PER_STORE * stores
-    if 0 <= soft < needed:
+    needed_files = FILES_PER_STORE * stores
+    if 0 <= soft < needed_files:
         with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (min(needed, hard) if hard >= 0 else needed, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (min(needed_files, hard) if hard >= 0 else needed_files, hard))
 
 
 @contextmanager

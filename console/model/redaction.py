@@ -121,7 +121,7 @@ def redact_lines(part: str) -> str:
 
 def _redact_after_lead(text: str, lead: _SecretLead) -> str:
     out: list[str] = []
-    done = at = 0
+    position = at = 0
     while match := lead.pattern.search(text, at):
         at = match.end()
         name = match[1] if lead.has_name else ""
@@ -130,10 +130,10 @@ def _redact_after_lead(text: str, lead: _SecretLead) -> str:
         start, end = _find_value(text, at, whole_line=_is_whole_line_secret(name, text, match))
         value = text[start:end]
         if value and not _HARMLESS_VALUE.fullmatch(value) and not _is_harmless_match(match, name, value):
-            out += text[done:start], redact_lines(value)
-            done = end
+            out += text[position:start], redact_lines(value)
+            position = end
         at = max(at, end)
-    return "".join((*out, text[done:]))
+    return "".join((*out, text[position:]))
 
 
 def _is_whole_line_secret(name: str, text: str, match: re.Match[str]) -> bool:
@@ -184,8 +184,10 @@ def _redact_url(match: re.Match[str]) -> str:
     user, at_sign, host = match[2].rpartition("@")  # the last @ counts: a password may contain others, and slashes
     first = re.split(r"[/?#]", match[2], maxsplit=1)[0]
     port = first.rpartition(":")[2]
-    named = "@" in first or first.startswith(":") or (":" in first and not port.isdecimal() and "]" not in port)
-    if not at_sign or not named or (match[1] in ("ssh", "sftp") and ":" not in user):  # SSH keys are not in the address
+    has_user = "@" in first or first.startswith(":") or (":" in first and not port.isdecimal() and "]" not in port)
+    if (
+        not at_sign or not has_user or (match[1] in ("ssh", "sftp") and ":" not in user)
+    ):  # SSH keys are not in the address
         return match[0]
     return f"{match[1]}://{REDACTED_TEXT}@{host}"
 
@@ -203,25 +205,25 @@ def _redact_key_blocks(text: str) -> str:
     if "PRIVATE KEY" not in text:
         return text
     out: list[str] = []
-    done = 0
-    opened = -1
+    position = 0
+    opened_at = -1
     for mark in _KEY_BLOCK_MARKER.finditer(text):
         private = "PRIVATE KEY" in mark[0]
-        if opened < 0 and mark[1] == "END" and private:
-            opened = _find_base64_start(text, done, mark.start())
-        elif opened < 0:
-            opened = mark.start() if mark[1] == "BEGIN" and private else -1
+        if opened_at < 0 and mark[1] == "END" and private:
+            opened_at = _find_base64_start(text, position, mark.start())
+        elif opened_at < 0:
+            opened_at = mark.start() if mark[1] == "BEGIN" and private else -1
             continue
         if mark[1] == "BEGIN":
             continue
         end = mark.end() if mark[1] else mark.start()
-        out += text[done:opened], redact_lines(text[opened:end])
-        done = end
-        opened = -1
-    if opened >= 0:
-        out += text[done:opened], redact_lines(text[opened:])
-        done = len(text)
-    return "".join((*out, text[done:]))
+        out += text[position:opened_at], redact_lines(text[opened_at:end])
+        position = end
+        opened_at = -1
+    if opened_at >= 0:
+        out += text[position:opened_at], redact_lines(text[opened_at:])
+        position = len(text)
+    return "".join((*out, text[position:]))
 
 
 def _find_base64_start(text: str, first: int, end: int) -> int:

@@ -104,19 +104,19 @@ def _map_store_names(cluster: Cluster) -> dict[int, str]:
 
 def is_list_current(cluster: Cluster) -> bool:
     """Return whether the list of regions shows the present: it is recent, or PD still counts the same leaders."""
-    listed = cluster.region_list
-    if listed.at is None or cluster.t - listed.at <= STALE_LIST_S:
-        return listed.at is not None
-    leaders = Counter(region.leader for region in listed.regions)
+    region_list = cluster.region_list
+    if region_list.at is None or cluster.t - region_list.at <= STALE_LIST_S:
+        return region_list.at is not None
+    leaders = Counter(region.leader for region in region_list.regions)
     counts = (store.pd for store in cluster.stores.values() if store.pd is not None)
-    return listed.total == cluster.regions.total and all(leaders[pd.id] == (pd.leaders or 0) for pd in counts)
+    return region_list.total == cluster.regions.total and all(leaders[pd.id] == (pd.leaders or 0) for pd in counts)
 
 
 def count_leaders(cluster: Cluster, store: PdStore) -> int | None:
     """Return how many regions PD names a store as the leader of. Its list of them is newer than its count."""
-    listed = cluster.region_list
-    if listed.is_whole and is_list_current(cluster):
-        return sum(region.leader == store.id for region in listed.regions)
+    region_list = cluster.region_list
+    if region_list.is_whole and is_list_current(cluster):
+        return sum(region.leader == store.id for region in region_list.regions)
     return store.leaders
 
 
@@ -128,17 +128,19 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
     Args:
         lost_stores: The stores that take no part in their Raft groups; by default those that are unable to lead.
     """
-    listed = cluster.region_list
+    region_list = cluster.region_list
     names = _map_store_names(cluster)
-    holders = {store for region in listed.regions for store in (*region.voters, *region.learners)}
+    holders = {store for region in region_list.regions for store in (*region.voters, *region.learners)}
     if lost_stores is None:
         lost_stores = {names[store] for store in holders & names.keys() if is_unable_to_lead(cluster, names[store])}
-    lost = {store for store, name in names.items() if name in lost_stores}
+    lost_ids = {store for store, name in names.items() if name in lost_stores}
     rules = cluster.config.get("rules", {}).get("replicas")
-    evaluated = [_evaluate_region(r, names, lost, rules if isinstance(rules, int) else 0) for r in listed.regions]
-    if listed.is_whole:
-        return evaluated
-    notable = (h for h in evaluated if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
+    healths = [
+        _evaluate_region(r, names, lost_ids, rules if isinstance(rules, int) else 0) for r in region_list.regions
+    ]
+    if region_list.is_whole:
+        return healths
+    notable = (h for h in healths if h.state is not RegionState.OK or h.region.is_hot or h.region.operator)
     return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
 
 
@@ -171,5 +173,5 @@ def _evaluate_peer(region: PdRegion, store: int, lost: set[int]) -> PeerState:
 
 def describe_other_peers(health: RegionHealth) -> str:
     """Return the peers beside the leader, as in `tikv0, tikv2 (down)`."""
-    others = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
-    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.value})" for name, state in others)
+    followers = ((name, state) for name, state in health.peers.items() if state is not PeerState.LEADER)
+    return ", ".join(name if state is PeerState.FOLLOWER else f"{name} ({state.value})" for name, state in followers)

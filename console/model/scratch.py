@@ -140,9 +140,9 @@ class ScratchSpec:
 
         The stored lab of an earlier version may have a setting that `check` refuses. No server gets that.
         """
-        parsed = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
+        parsed_settings = [setting for setting in map(parse_setting, self.settings) if not setting.leads_outside]
         kind = "pd" if server in MEMBER_NAMES else "tikv"
-        return {s.key: s.value for servers in (kind, server) for s in parsed if s.servers == servers}
+        return {s.key: s.value for servers in (kind, server) for s in parsed_settings if s.servers == servers}
 
     def format_config(self, server: str) -> str:
         """Return the configuration file of one server."""
@@ -174,20 +174,22 @@ def parse_lab_block(block: object) -> ScratchSpec:
 
 def convert_config(tables: Mapping[str, object], kind: str) -> ConvertedConfig:
     """Return the values of a configuration file of `tikv` or `pd` as settings. Raises ScratchSpecError."""
-    other = "pd" if kind == "tikv" else "tikv"
-    if foreign := sorted(tables.keys() & _OWN_TOP_KEYS[other]):
-        raise ScratchSpecError(f"{foreign[0]} is a key of {other}-server, whose file goes with {CONFIG_OPTIONS[other]}")
-    converted = ConvertedConfig([], [], [])
+    other_kind = "pd" if kind == "tikv" else "tikv"
+    if foreign := sorted(tables.keys() & _OWN_TOP_KEYS[other_kind]):
+        raise ScratchSpecError(
+            f"{foreign[0]} is a key of {other_kind}-server, whose file goes with {CONFIG_OPTIONS[other_kind]}"
+        )
+    converted_config = ConvertedConfig([], [], [])
     for path, value in _flatten_tables(tables):
         key = ".".join(part if _BARE_KEY_PATTERN.fullmatch(part) else json.dumps(part) for part in path)
         text = f"{kind}:{key}={json.dumps(value, default=str)}"
         if ServerSetting(kind, key, value).leads_outside:
-            converted.outward_keys.append(key)
+            converted_config.outward_keys.append(key)
         elif _is_read_back(text, value):
-            converted.settings.append(text)
+            converted_config.settings.append(text)
         else:
-            converted.unsupported_keys.append(key)
-    return converted
+            converted_config.unsupported_keys.append(key)
+    return converted_config
 
 
 def _flatten_tables(
@@ -209,12 +211,12 @@ def _is_read_back(text: str, value: object) -> bool:
 
 def parse_setting(text: str) -> ServerSetting:
     """Read `tikv0:raftstore.KEY=VALUE`. Without a server it is for all stores. Raises ScratchSpecError."""
-    found = _SETTING_PATTERN.fullmatch(text)
-    if found is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
+    match = _SETTING_PATTERN.fullmatch(text)
+    if match is None or len(text) > MAX_SETTING_LENGTH or not (text.isascii() and text.isprintable()):
         example = "tikv0:raftstore.raft-log-gc-count-limit=100"
         hint = "; `up --config` takes a file" if text.endswith(".toml") else ""
         raise ScratchSpecError(f"the setting {clean_line(text, 80)!r} is not {SETTING_FORM}, as in {example}{hint}")
-    servers, key, value = found.groups()
+    servers, key, value = match.groups()
     return ServerSetting(servers or "tikv", key, _parse_value(key, value))
 
 

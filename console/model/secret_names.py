@@ -53,9 +53,9 @@ def _is_random(run: str) -> bool:
     kinds = "".join(_classify_character(c) for c in run if c.isalnum())
     if len(run) < _MIN_RANDOM_LENGTH or min(kinds.count("u"), kinds.count("l"), 3 * kinds.count("d")) < 3:
         return False
-    spelled = sum(len(word) for word in _SPELLED_WORD.findall(run))
+    spelled_length = sum(len(word) for word in _SPELLED_WORD.findall(run))
     changes = sum(a != b for a, b in pairwise(kinds))
-    return spelled < len(run) * 0.5 and changes > len(run) * 0.27  # random Base64: 0.2 and 0.55 on average
+    return spelled_length < len(run) * 0.5 and changes > len(run) * 0.27  # random Base64: 0.2 and 0.55 on average
 
 
 def hide_tokens(text: str, replacement: str) -> str:
@@ -124,8 +124,8 @@ def is_secret_name(name: str) -> bool:
         or (words[-1] == "tokens" and words[0] in _TOKEN_COUNT_WORDS)
     ):
         return False
-    squashed = name.translate(_DROP_SEPARATORS).lower()
-    if any(stem in squashed for stem in _SECRET_STEMS):
+    squashed_name = name.translate(_DROP_SEPARATORS).lower()
+    if any(stem in squashed_name for stem in _SECRET_STEMS):
         return True
     if words[-1] in ("key", "keys"):
         before = words[-2] if len(words) > 1 else ""

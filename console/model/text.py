@@ -36,10 +36,10 @@ def strip_unprintable(text: str, kept: str = _LINE_SPACES) -> str:
 
 def clean_line(text: object, limit: int = 2000) -> str:
     """Return one printable line without secrets, cut to `limit`. All text from outside is shown through this."""
-    kept = redact_secrets(
+    clean_text = redact_secrets(
         strip_unprintable(redact_known_secrets(str(text)[: limit * 4 + _REDACTION_MARGIN], words=False))
     ).translate(_SPACES_TO_BLANKS)
-    return kept if len(kept) <= limit else kept[: limit - 1] + "…"
+    return clean_text if len(clean_text) <= limit else clean_text[: limit - 1] + "…"
 
 
 def clean_block(text: object, limit: int = 20_000) -> str:
@@ -153,8 +153,8 @@ def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
     if _KNOWN_SECRETS:  # longest first: one may contain another
         for value in sorted(_KNOWN_SECRETS, key=len, reverse=True):
             if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
-                alone = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
-                text = re.sub(alone, "[redacted]", text)
+                pattern = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
+                text = re.sub(pattern, "[redacted]", text)
     return text
 
 
@@ -194,10 +194,12 @@ MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion
 
 def describe_not_found(what: str, word: str, choices: Collection[str]) -> str:
     """Return one line: the word is unknown, the most similar choice, and all choices unless there are too many."""
-    near = find_nearest(word, choices)
-    hint = f"; did you mean {near!r}?" if near else ""
-    listed = "" if near and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
-    return f"there is no {what} {clean_line(word, 80)!r}{hint}{listed}"
+    nearest_name = find_nearest(word, choices)
+    hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
+    choices_text = (
+        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
+    )
+    return f"there is no {what} {clean_line(word, 80)!r}{hint}{choices_text}"
 
 
 def redact_secrets(text: str) -> str:
@@ -254,14 +256,14 @@ def _clean_value(data: Any, name: str, depth: int, max_length: int) -> Any:
             len(keys) <= MAX_CACHED_KEYS and {*map(type, keys)} == {str} and max(map(len, keys)) < MAX_CACHED_LENGTH
         )
         clean_keys = _clean_keys if is_common else _clean_keys.__wrapped__
-        cleaned = {}
+        cleaned_mapping = {}
         for clean_key, (key, value) in zip(clean_keys(keys, max_length), data.items(), strict=True):
             if type(value) in _NUMBER_TYPES and -COUNTERS_END < value < COUNTERS_END:
-                cleaned[clean_key] = value  # most values are such numbers, so they cost no call
+                cleaned_mapping[clean_key] = value  # most values are such numbers, so they cost no call
             else:
                 value_name = named if key in _VALUE_KEYS else str(key)
-                cleaned[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
-        return cleaned
+                cleaned_mapping[clean_key] = _clean_value(value, value_name, depth + 1, max_length)
+        return cleaned_mapping
     if isinstance(data, (list, tuple)):
         before = (name, *(v if isinstance(v, str) and v.startswith("--") else name for v in data))
         return [_clean_value(v, n, depth + 1, max_length) for v, n in zip(data, before, strict=False)]

@@ -55,12 +55,12 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
     intervals = cluster.workload.intervals
     incident_periods = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
     # The times of an incident are known only to about an interval.
-    marked = [
+    marked_intervals = [
         (i, any(began - i.seconds < i.t <= end + i.seconds for began, end in incident_periods)) for i in intervals
     ]
     losses = list[Loss]()
     baseline_ops = None
-    for run in _split_into_runs(marked):
+    for run in _split_into_runs(marked_intervals):
         calm = [interval.ops for interval, is_in_incident in run if not is_in_incident][-BASELINE_INTERVALS:]
         baseline_ops = median(calm) if len(calm) >= RECENT_INTERVALS else None
         if not cluster.workload.by_stores:

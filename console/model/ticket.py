@@ -124,17 +124,17 @@ def format_end(lasted_s: float, lost: float | None, stalled_s: float = 0.0) -> s
 
 def parse_lost_operations(entry: str) -> float | None:
     """Return the operations that an entry of `format_end` counts as lost; None if it counts none."""
-    found = _LOST_PATTERN.search(entry)
-    return float(found[1]) if found else None
+    match = _LOST_PATTERN.search(entry)
+    return float(match[1]) if match else None
 
 
 def identify_cause(incident: Incident) -> tuple[str, str]:
     """Return component and symptom, which identify the ticket of an incident: its fact, else the most reliable
     symptom seen there. A store's failed requests to PD open no incident, but name one better than a late heartbeat."""
-    own = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
-    located = [f for f in own if f.component in incident.components] or own
-    strong = [finding for finding in located if finding.alone or finding.symptom is Symptom.PD_LOST]
-    sufficient = [finding.symptom for finding in strong or located]
+    own_findings = incident.facts or [f for f in incident.findings if not (f.is_left_over or f.is_aftermath)]
+    located_findings = [f for f in own_findings if f.component in incident.components] or own_findings
+    strong = [finding for finding in located_findings if finding.alone or finding.symptom is Symptom.PD_LOST]
+    sufficient = [finding.symptom for finding in strong or located_findings]
     first = min(sufficient, key=_SYMPTOM_ORDER.__getitem__, default=None)
     symptom = "" if first is None else _TICKET_SYMPTOMS.get(first, first).value
     return ",".join(incident.components) or WHOLE_CLUSTER, symptom

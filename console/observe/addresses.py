@@ -68,7 +68,7 @@ class ComponentAddresses:
         return self._by_role.get(role, {})
 
     def _update_own_url(self, facts: InstanceFacts, port: str, published: str) -> None:
-        own = facts.build_own_url(port, self._tls.scheme) if facts.own_addresses else None
-        if own is not None and own != published:
-            self.own_urls[facts.service] = own
-            self._tls.add_names(own, facts.addresses)
+        own_url = facts.build_own_url(port, self._tls.scheme) if facts.own_addresses else None
+        if own_url is not None and own_url != published:
+            self.own_urls[facts.service] = own_url
+            self._tls.add_names(own_url, facts.addresses)

@@ -102,14 +102,14 @@ class BareConnection:
             self._fail(error)
             return
         self._received += piece
-        left = _count_missing_bytes(self._received) if self._held else None
-        is_incomplete = b"\n" not in self._received if left is None else left > 0
+        missing_bytes = _count_missing_bytes(self._received) if self._held else None
+        is_incomplete = b"\n" not in self._received if missing_bytes is None else missing_bytes > 0
         if piece and is_incomplete and len(self._received) < MAX_READ_BYTES:
             return
-        if not piece and left and _HEADERS_END in self._received:
+        if not piece and missing_bytes and _HEADERS_END in self._received:
             self._fail(EOFError("the answer is shorter than it says"))
             return
-        self.open = left == 0
+        self.open = missing_bytes == 0
         if self._answer is not None and not self._answer.done():
             self._answer.set_result(self._received)
 

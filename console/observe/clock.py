@@ -13,10 +13,10 @@ class Clock:
 
     def __init__(self, speed: float = 1.0) -> None:
         # The clock starts on the common beat, so that its periods stay on that beat.
-        early = time.monotonic() % POLL_PERIOD_S
+        early_s = time.monotonic() % POLL_PERIOD_S
         self.speed = speed
-        self.zero = time.monotonic() - early  # other processes of this machine share that clock
-        self._wall = time.time() - early
+        self.zero = time.monotonic() - early_s  # other processes of this machine share that clock
+        self._wall = time.time() - early_s
 
     def now(self) -> float:
         """Return the seconds since the session began, on the cluster's time scale."""
@@ -45,8 +45,8 @@ class Clock:
         """Return the next turn of something done at `began`: `offset_s` after a multiple of `period_s`, so that many
         tasks wake together. Turns in the past are skipped."""
         due = (round((began - offset_s) / period_s) + 1) * period_s + offset_s
-        late = self.now() - due
-        return due if late < 0 else due + (int(late / period_s) + 1) * period_s
+        late_s = self.now() - due
+        return due if late_s < 0 else due + (int(late_s / period_s) + 1) * period_s
 
     async def sleep(self, seconds: float) -> None:
         """Sleep on the cluster's time scale."""

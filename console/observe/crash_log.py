@@ -70,12 +70,12 @@ class CrashLogSource:
         await self._tasks.close()
 
     async def _emit_crash_log(self, source: str, ended: InstanceFacts) -> None:
-        noticed = self._clock.now()
+        noticed_at = self._clock.now()
         try:
             async with self._gate, asyncio.timeout(READ_DEADLINE_S):
                 words = await self._read(ended)
             if words is not None:
-                data = build_crash_log(ended.service, noticed, words)
+                data = build_crash_log(ended.service, noticed_at, words)
                 self._emit(Observation(self._clock.now(), source, CRASH_LOG_KIND, data))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"no answer within {READ_DEADLINE_S:g} s"
@@ -96,7 +96,7 @@ class EndedProcesses:
 
     def take_new(self, instances: Mapping[str, InstanceFacts]) -> list[InstanceFacts]:
         """Return the processes that have ended since the last call, or before the first."""
-        ended = []
+        ended_components = []
         for name, now in instances.items():
             before = self._known.get(name)
             if now is before or now.role not in SERVER_ROLES or now.state == "unobservable":
@@ -104,10 +104,10 @@ class EndedProcesses:
             self._known[name] = now
             is_same = before is not None and (before.id, before.started_at) == (now.id, now.started_at)
             if before is not None and _is_alive(before) and not (is_same and _is_alive(now)):
-                ended.append(before)
+                ended_components.append(before)
             if not is_same and not _is_alive(now) and now.state != "created":
-                ended.append(now)  # it was never seen running
-        return ended
+                ended_components.append(now)  # it was never seen running
+        return ended_components
 
 
 def _is_alive(facts: InstanceFacts) -> bool:

@@ -136,7 +136,7 @@ class DirectProbe:
         A server may close an idle connection for its own reasons, so its end is reported only if no new request is
         answered, and only until one is answered again.
         """
-        lost = False
+        is_lost = False
         while True:
             url = self._url()
             if url is None:
@@ -147,18 +147,22 @@ class DirectProbe:
             except (OSError, TimeoutError):  # a failed handshake is an OSError too
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
-            if lost:
+            if is_lost:
                 # The engine's proxy accepts connections for a dead process too, so only an answer counts.
                 answer = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-                lost = "status" not in answer
-                if not lost:
+                is_lost = "status" not in answer
+                if not is_lost:
                     self._emit(Observation(self._clock.now(), self._name, "tcp", answer))
             await probe.wait_until_closed(connection)
             answer = await self._repeat_request(url)
-            if "status" not in answer and not lost:
-                lost = True
-                closed = {"error": "RemoteProtocolError", "msg": "idle connection closed", "rtt_ms": answer["rtt_ms"]}
-                self._emit(Observation(self._clock.now(), self._name, "tcp", closed))
+            if "status" not in answer and not is_lost:
+                is_lost = True
+                closed_answer = {
+                    "error": "RemoteProtocolError",
+                    "msg": "idle connection closed",
+                    "rtt_ms": answer["rtt_ms"],
+                }
+                self._emit(Observation(self._clock.now(), self._name, "tcp", closed_answer))
             await self._clock.sleep(REOPEN_DELAY_S)
 
     async def _repeat_request(self, url: str) -> dict[str, Any]:

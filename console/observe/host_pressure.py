@@ -42,9 +42,9 @@ class HostSource:
 
     async def _emit_figures(self) -> None:
         figures = {"pressure": _read_pressure(PRESSURE_FILE), "stolen": self._read_stolen_share(), "load": _read_load()}
-        known = {name: round(value, 1) for name, value in figures.items() if value is not None}
-        if known:
-            self._emit(Observation(self._clock.now(), CONSOLE, "host", known))
+        known_figures = {name: round(value, 1) for name, value in figures.items() if value is not None}
+        if known_figures:
+            self._emit(Observation(self._clock.now(), CONSOLE, "host", known_figures))
 
     def _read_stolen_share(self) -> float | None:
         before = self._ticks

@@ -54,15 +54,15 @@ class RequestQueue:
 
         Returns a turn, which the caller must end with `end_turn`, or None if everybody was woken.
         """
-        mine = next(self._numbers)
-        called: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiting, _Caller(due, mine, called))
-        if not self._asking and self._waiting[0].turn == mine:
+        mine_number = next(self._numbers)
+        turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        heapq.heappush(self._waiting, _Caller(due, mine_number, turn))
+        if not self._asking and self._waiting[0].turn == mine_number:
             self._wake_next()
         try:
-            return mine if await called else None
+            return mine_number if await turn else None
         except asyncio.CancelledError:
-            self.end_turn(mine)  # the turn may have begun at the same moment
+            self.end_turn(mine_number)  # the turn may have begun at the same moment
             raise
 
     def end_turn(self, turn: Turn) -> None:
@@ -72,9 +72,9 @@ class RequestQueue:
 
     def wake_all(self) -> None:
         """Wake every waiting caller."""
-        resting = self._waiting
+        waiters = self._waiting
         self._waiting = []
-        for caller in resting:
+        for caller in waiters:
             if not caller.called.done():
                 caller.called.set_result(False)
 
@@ -255,8 +255,8 @@ class Pace:
     @property
     def poll_rate(self) -> PollRate:
         """The present poll rate."""
-        learning = self._answers < LEARNING_ANSWERS * min(self._number(), FULL_PACE_PROCESSES)
-        if learning or self._expected < CALM_AFTER_ANSWERS:
+        is_learning = self._answers < LEARNING_ANSWERS * min(self._number(), FULL_PACE_PROCESSES)
+        if is_learning or self._expected < CALM_AFTER_ANSWERS:
             return PollRate.FULL
         if self._unhealthy:
             return PollRate.STEADY
@@ -272,13 +272,13 @@ class Pace:
         """
         periods = PERIODS[poll]
         full_s = periods.full * unit_s * share
-        chosen = {PollRate.STEADY: periods.steady, PollRate.CALM: periods.calm, PollRate.IDLE: periods.idle}
-        return max(full_s, unit_s * chosen.get(self.poll_rate, 0.0))
+        chosen_period = {PollRate.STEADY: periods.steady, PollRate.CALM: periods.calm, PollRate.IDLE: periods.idle}
+        return max(full_s, unit_s * chosen_period.get(self.poll_rate, 0.0))
 
     def get_share(self, name: str = "") -> float:
         """Return by which factor the requests to a process come later, because many processes share the limit."""
-        sharing = len(self._unhealthy) if name in self._unhealthy else self._number()
-        return max(1.0, sharing / FULL_PACE_PROCESSES)
+        sharing_count = len(self._unhealthy) if name in self._unhealthy else self._number()
+        return max(1.0, sharing_count / FULL_PACE_PROCESSES)
 
     def choose_first_delay(self, poll: Poll) -> float:
         """Return a random delay for a process's first request, so that many new processes are not asked at once."""

@@ -215,8 +215,8 @@ class PdMemberProbe:
             )
 
     async def _request_all(self, asks: tuple[PdPoll, ...]) -> bool:
-        answered = [await self._request(send_request) for send_request in asks]
-        return all(answered)
+        results = [await self._request(send_request) for send_request in asks]
+        return all(results)
 
     async def _request(self, send_request: PdPoll) -> bool:
         url = self._choose_url()
@@ -235,18 +235,24 @@ class PdMemberProbe:
             deadline_s=deadline,
             count_only=send_request.counted,
         )
-        kept = reduce_answer(send_request, answer)
+        recorded_answer = reduce_answer(send_request, answer)
         if not answer.status:
-            kept = await self._tls.explain(url, kept)
-        if not answer.status or (send_request.kind == "stores" and "body" not in kept):
-            self._health.report_failure(f"{self.name}: {kept.get('error', '')} {kept.get('msg', '')}".strip())
+            recorded_answer = await self._tls.explain(url, recorded_answer)
+        if not answer.status or (send_request.kind == "stores" and "body" not in recorded_answer):
+            self._health.report_failure(
+                f"{self.name}: {recorded_answer.get('error', '')} {recorded_answer.get('msg', '')}".strip()
+            )
         elif send_request.kind == "stores" and not answer.ok:
             self._health.report_failure(answer.failure)
-        kept["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
-        if send_request.counted and isinstance(kept.get("body"), int) and kept["body"] >= LONG_LIST_ITEMS:
+        recorded_answer["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
+        if (
+            send_request.counted
+            and isinstance(recorded_answer.get("body"), int)
+            and recorded_answer["body"] >= LONG_LIST_ITEMS
+        ):
             self._skips_left[send_request.kind] = LONG_LIST_FACTOR - 1
-        self._send(send_request.kind, kept)
-        return "body" in kept and kept.get("status") == 200
+        self._send(send_request.kind, recorded_answer)
+        return "body" in recorded_answer and recorded_answer.get("status") == 200
 
     def _send(self, kind: str, answer: dict[str, Any]) -> None:
         self._emit(Observation(self._clock.now(), self.name, kind, answer))

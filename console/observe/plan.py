@@ -69,9 +69,9 @@ class ObservationBuffer:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        waiting = self._waiting
+        pending = self._waiting
         self._waiting = []
-        for obs in waiting:
+        for obs in pending:
             self._emit(obs)
 
 
@@ -266,9 +266,9 @@ class Sources:
         has_listed = False
         while True:
             answer = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
-            kept = reduce_answer(SQL_POLL, answer)
-            if answer.ok and (has_listed := has_listed or bool(kept.get("body"))):
-                self._emit(Observation(self._clock.now(), answer.member, SQL_POLL.kind, kept))
+            recorded_answer = reduce_answer(SQL_POLL, answer)
+            if answer.ok and (has_listed := has_listed or bool(recorded_answer.get("body"))):
+                self._emit(Observation(self._clock.now(), answer.member, SQL_POLL.kind, recorded_answer))
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:

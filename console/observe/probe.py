@@ -100,8 +100,8 @@ class Connection:
         if self._bare is None:
             self._bare = BareConnection(parse_address(url), held=self._held)
         try:
-            got = await self._bare.send_request(_build_request(url, path, self._held), deadline_s)
-            answer = _parse_status_line(got.partition(b"\n")[0])
+            response = await self._bare.send_request(_build_request(url, path, self._held), deadline_s)
+            answer = _parse_status_line(response.partition(b"\n")[0])
         except (OSError, ValueError, EOFError) as error:
             answer = _describe_failure(error, self._bare.phase, url)
         answer["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)

@@ -60,8 +60,8 @@ def choose_sample(leaders: Mapping[bytes, int]) -> dict[bytes, int]:
     for key, store in leaders.items():
         turns[key] = counts[store]
         counts[store] += 1
-    chosen = sorted(leaders, key=turns.__getitem__)[:MAX_SAMPLED_REGIONS]
-    return {key: leaders[key] for key in chosen}
+    chosen_stores = sorted(leaders, key=turns.__getitem__)[:MAX_SAMPLED_REGIONS]
+    return {key: leaders[key] for key in chosen_stores}
 
 
 class ReadRounds:

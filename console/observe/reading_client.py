@@ -106,8 +106,8 @@ class ReadingClient:
         regions = await self._list_regions()
         if not regions:
             raise SourceError("PD lists no region")
-        needed = {store for key in self._take_sample(regions) for store in self._client.list_stores(key)}
-        for store in sorted(needed.intersection(stores)):
+        needed_stores = {store for key in self._take_sample(regions) for store in self._client.list_stores(key)}
+        for store in sorted(needed_stores.intersection(stores)):
             try:
                 await self._client.connect(store)
             except PlatformError as error:

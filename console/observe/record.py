@@ -174,8 +174,8 @@ class _UnpackedBytes(io.RawIOBase):
 
 def find_file(path: Path) -> Path:
     """Return the file of a part. A ticket or a script may know it by the name that it had before it was compressed."""
-    packed = path.with_name(path.name + PACKED_SUFFIX)
-    return packed if not path.exists() and packed.exists() else path
+    packed_path = path.with_name(path.name + PACKED_SUFFIX)
+    return packed_path if not path.exists() and packed_path.exists() else path
 
 
 def list_parts(first: Path) -> list[Path]:
@@ -238,7 +238,7 @@ def read_record(path: Path) -> FlightRecord:
     compressed data, or that is larger than the limits, is read up to that point.
     """
     record = FlightRecord(path)
-    found = PackedObservations()
+    observations = PackedObservations()
     number = size = 0
     try:
         for number, raw in enumerate(read_lines(path), 1):
@@ -246,20 +246,20 @@ def read_record(path: Path) -> FlightRecord:
             caps.RECORD_PART.check_size(size)
             caps.RECORD_PART.check_count(number, "lines")
             if line := raw.strip():
-                _add_line(record, found, number, line)
-            if not found and number > MAX_UNREADABLE_LINES:
+                _add_line(record, observations, number, line)
+            if not observations and number > MAX_UNREADABLE_LINES:
                 break
     except caps.ExcessError as error:
         record.skip_line(f"line {number} and all after it: a record of {error}")
     except RecordError:
-        if not found:
+        if not observations:
             raise
         record.skip_line(f"line {number + 1}: the file is cut here")
-    if not found:
+    if not observations:
         hint = f"; {record.skipped[0]}" if record.skipped else ""
         raise RecordError(f"{path}: not a flight record (no line with t, src and kind{hint})")
-    found.sort()
-    record.observations = found
+    observations.sort()
+    record.observations = observations
     return record
 
 
@@ -348,10 +348,10 @@ class RecordWriter:
         self._write_line(msgspec.json.encode(line, enc_hook=str))
         if self._size >= self._max_bytes or self._count >= caps.RECORD_PART.most_items - 1:
             self.close()
-            closed = self._part_path
+            closed_path = self._part_path
             self._part += 1
             self._open_part()
-            self.closed_part(closed)
+            self.closed_part(closed_path)
 
     def flush(self) -> None:
         """Hand the buffered lines to the system."""

@@ -40,14 +40,14 @@ class RegionSource:
 
     async def emit_list(self) -> int:
         """List the regions once, and return their number; 0 if PD does not tell it."""
-        counted = await self._request("/regions/count", False)
+        count_answer = await self._request("/regions/count", False)
         total = 0
         try:
-            total = reduce_count(_require_body(counted))
+            total = reduce_count(_require_body(count_answer))
             data = {"status": 200, "body": {"count": total, "regions": await self._read_rows(total)}}
         except AnswerError as error:
-            data = {"error": counted.error or BAD_ANSWER, "msg": str(error)[:200]}
-        self._emit(Observation(self._clock.now(), counted.member, REGION_LIST_KIND, data))
+            data = {"error": count_answer.error or BAD_ANSWER, "msg": str(error)[:200]}
+        self._emit(Observation(self._clock.now(), count_answer.member, REGION_LIST_KIND, data))
         return total
 
     async def _read_body(self, path: str, count_only: bool = False) -> Any:

@@ -38,8 +38,8 @@ class TlsCheck:
         if now - self._tried >= RETRY_S:
             self._tried = now
             self._speaks = await is_tls_port(url)
-        kept = {k: v for k, v in answer.items() if k == "rtt_ms"}
-        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE, **kept} if self._speaks else answer
+        timing = {k: v for k, v in answer.items() if k == "rtt_ms"}
+        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE, **timing} if self._speaks else answer
 
 
 async def is_tls_port(url: str) -> bool:

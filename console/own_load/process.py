@@ -66,8 +66,8 @@ class OwnLoadProcess:
 
     async def run(self, commands: asyncio.StreamReader) -> OwnLoadState:
         """Work until the commands end, as when the console dies. Returns the last state."""
-        listening = asyncio.create_task(commands.read())
-        listening.add_done_callback(lambda _: self.stop())
+        listening_task = asyncio.create_task(commands.read())
+        listening_task.add_done_callback(lambda _: self.stop())
         try:
             if self._config.is_second:
                 await self._run_second()
@@ -76,7 +76,7 @@ class OwnLoadProcess:
         except (PlatformError, StorageError, OSError) as error:
             self._note_error(str(error))
         finally:
-            listening.cancel()
+            listening_task.cancel()
             await self._keys.client.close()
         return replace(self._state, phase=LoadPhase.ENDED, tick=None, number=self._state.number + 1)
 

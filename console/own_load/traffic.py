@@ -89,11 +89,11 @@ class Traffic:
 
     async def write_records(self) -> None:
         """Write every record once. Raises PlatformError if one is not written in time."""
-        left = list(self._keys)
+        remaining_keys = list(self._keys)
 
         async def write_some() -> None:
-            while left:
-                await self._serve(left.pop(), is_read=False, may_give_up=True)
+            while remaining_keys:
+                await self._serve(remaining_keys.pop(), is_read=False, may_give_up=True)
 
         try:
             async with asyncio.TaskGroup() as group:

@@ -62,10 +62,10 @@ async def load_campaign_record(db: Database, campaign: str) -> CampaignRecord | 
     if stored_campaign is None:
         return None
     items = await campaigns.list_items(db, stored_campaign.id)
-    everything = await runs.list_runs(db)
-    mine = {i.run for i in items}
-    earlier = [r for r in everything if r.began_wall < stored_campaign.began_wall]
-    return CampaignRecord(stored_campaign, items, {r.id: r for r in everything if r.id in mine}, earlier)
+    all_runs = await runs.list_runs(db)
+    campaign_run_ids = {i.run for i in items}
+    earlier_runs = [r for r in all_runs if r.began_wall < stored_campaign.began_wall]
+    return CampaignRecord(stored_campaign, items, {r.id: r for r in all_runs if r.id in campaign_run_ids}, earlier_runs)
 
 
 def choose_exit_code(record: CampaignRecord) -> ExitCode:
@@ -74,12 +74,12 @@ def choose_exit_code(record: CampaignRecord) -> ExitCode:
     if any(get_exit_code(r) == ExitCode.ROLLBACK for i in record.items if (r := record.find_run(i)) is not None):
         return ExitCode.ROLLBACK
     codes = [get_exit_code(r) for i in record.latest if (r := record.find_run(i)) is not None]
-    refused = record.campaign.reason.partition(":")[0].isupper()  # the code of a refusal that would meet any run
+    is_refused = record.campaign.reason.partition(":")[0].isupper()  # the code of a refusal that would meet any run
     if record.campaign.state.resumable:
-        return ExitCode.REFUSED if refused else ExitCode.INTERRUPTED
+        return ExitCode.REFUSED if is_refused else ExitCode.INTERRUPTED
     worst_first = (ExitCode.NOT_RUN, ExitCode.REFUSED, ExitCode.CHECK_FAILED)
-    stopped = record.campaign.state is CampaignState.STOPPED
-    default = ExitCode.CHECK_FAILED if stopped else ExitCode.OK
+    is_stopped = record.campaign.state is CampaignState.STOPPED
+    default = ExitCode.CHECK_FAILED if is_stopped else ExitCode.OK
     return next((code for code in worst_first if code in codes), default)
 
 
@@ -163,11 +163,11 @@ def list_spending(record: CampaignRecord) -> list[BudgetSpending]:
         BudgetSpending("blast radius", round(spent.target_s, 1), budget.target_s, "target-seconds", "under a fault"),
     ]
     if slo is not None:
-        how = (
+        slo_text = (
             f"outside the SLO; {slo.availability_percent:g}% of {slo.window_s:g} s allows {slo.allowed_s:g} s, "
             f"of which {budget.error_budget_percent:g}% are this campaign's"
         )
-        spendings.append(BudgetSpending("error budget", round(spent.bad_s, 1), budget.bad_s, "s", how))
+        spendings.append(BudgetSpending("error budget", round(spent.bad_s, 1), budget.bad_s, "s", slo_text))
     return spendings
 
 
@@ -183,21 +183,23 @@ def build_report(record: CampaignRecord) -> str:
 def _build_head(record: CampaignRecord) -> list[str]:
     c = record.campaign
     statuses = [run.status for run in map(record.find_run, record.latest) if run]
-    counted = {status: statuses.count(status) for status in (CONFIRMED_STATUS, REJECTED_STATUS)}
+    status_counts = {status: statuses.count(status) for status in (CONFIRMED_STATUS, REJECTED_STATUS)}
     failed = statuses.count(FAILED_STATUS)
     worst = [run for run in map(record.find_run, record.items) if run and run.rollback != "COMPLETE"]
-    lost = sum(bool(i.run) and record.find_run(i) is None for i in record.items)
+    lost_count = sum(bool(i.run) and record.find_run(i) is None for i in record.items)
     complete = (
-        "every rollback COMPLETE" if not lost else f"every rollback COMPLETE, except for {lost} run(s) that did not end"
+        "every rollback COMPLETE"
+        if not lost_count
+        else f"every rollback COMPLETE, except for {lost_count} run(s) that did not end"
     )
     rollback = complete if not worst else f"rollback {worst[0].rollback} in `{worst[0].id}`"
-    unfinished = sum(record.find_run(i) is None for i in record.latest)
+    unfinished_count = sum(record.find_run(i) is None for i in record.latest)
     return [
         f"# Campaign: {_escape_text(c.title)}",
         "",
         f"**{c.state.value.upper()}**{f', {_escape_text(c.reason)}' if c.reason else ''}. "
-        f"{counted[CONFIRMED_STATUS]} confirmed, "
-        f"{counted[REJECTED_STATUS]} rejected, {failed} failed, {unfinished} without a result, of "
+        f"{status_counts[CONFIRMED_STATUS]} confirmed, "
+        f"{status_counts[REJECTED_STATUS]} rejected, {failed} failed, {unfinished_count} without a result, of "
         f"{len(record.latest)}; {rollback}.",
         "",
         *([f"**{_escape_text(record.outage)}.**", ""] if record.outage else []),
@@ -257,15 +259,16 @@ def _build_row(record: CampaignRecord, i: StoredItem, axes: Sequence[str]) -> st
 def _build_trend(record: CampaignRecord) -> list[str]:
     """Compare with earlier runs of the same title and mode: results of simulated and live clusters are not
     comparable."""
-    measured = [r for i in record.latest if (r := record.find_run(i)) is not None]
+    measured_runs = [r for i in record.latest if (r := record.find_run(i)) is not None]
     head = ["experiment", "of", "earlier", "first", "last", "median", "this campaign", "trend"]
     rows = []
-    for title in dict.fromkeys(r.experiment for r in measured):
-        mine = [r for r in measured if r.experiment == title]
+    for title in dict.fromkeys(r.experiment for r in measured_runs):
+        experiment_runs = [r for r in measured_runs if r.experiment == title]
         before = [r for r in record.earlier if r.experiment == title and r.mode == record.campaign.mode]
         for name, pick in _TIME_READERS:
             row = _compare_times(
-                [v for r in before if (v := pick(r)) is not None], [v for r in mine if (v := pick(r)) is not None]
+                [v for r in before if (v := pick(r)) is not None],
+                [v for r in experiment_runs if (v := pick(r)) is not None],
             )
             rows.append(_join_cells([_escape_cell(title), name, *row]))
     lines = ["## Trend", "", *format_table_head(*head), *rows] if rows else ["## Trend", "", "no run ended"]

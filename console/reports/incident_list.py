@@ -23,25 +23,25 @@ def list_incidents(outages: Sequence[UnplannedOutage], until: float) -> list[str
     groups = [list(group) for _, group in groupby(by_ticket, key=lambda o: (o.ticket, o.component, o.symptom))]
     groups.sort(key=lambda g: (-sum(o.lost or 0.0 for o in g), -_sum_seconds(g)))
     lines = [line for group in groups[:MAX_INCIDENTS] for line in _describe_incident(group, until)]
-    left = len(groups) - MAX_INCIDENTS
-    return [*lines, f"- and {left} more, with less effect"] if left > 0 else lines
+    hidden_count = len(groups) - MAX_INCIDENTS
+    return [*lines, f"- and {hidden_count} more, with less effect"] if hidden_count > 0 else lines
 
 
 def summarize_outages(outages: Sequence[UnplannedOutage]) -> str:
     """Return number, length and cost in a few words, as in `2 incidents, 14 min, about 41,300 operations lost`."""
     if not outages:
         return "no incident"
-    lost = sum(o.lost or 0.0 for o in outages)
-    cost = f", about {format_count(lost)} operations lost" if lost else ""
+    lost_ops = sum(o.lost or 0.0 for o in outages)
+    cost = f", about {format_count(lost_ops)} operations lost" if lost_ops else ""
     return f"{pluralize(len(outages), 'incident')}, {format_length(_sum_seconds(outages))} in all{cost}"
 
 
 def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[str]:
     """Return a Markdown list on how fast people answered and the incidents ended, and how many came out of hours."""
-    answered = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
-    ended = [o.ended - o.began for o in outages if o.ended < until]
+    acknowledge_times = [o.acknowledged - o.began for o in outages if o.acknowledged is not None]
+    durations = [o.ended - o.began for o in outages if o.ended < until]
     starts = [datetime.datetime.fromtimestamp(o.began, datetime.UTC).astimezone() for o in outages]
-    late = sum(start.isoweekday() > 5 or start.hour not in WORKING_HOURS for start in starts)
+    off_hours_count = sum(start.isoweekday() > 5 or start.hour not in WORKING_HOURS for start in starts)
     at_night = sum(start.hour not in WAKING_HOURS for start in starts)
 
     def describe_times(times: Sequence[float]) -> str:
@@ -52,9 +52,9 @@ def describe_response(outages: Sequence[UnplannedOutage], until: float) -> list[
 
     hours = f"{WORKING_HOURS.start}:00 to {WORKING_HOURS.stop}:00"
     return [
-        f"- Acknowledged: {describe_times(answered)}",
-        f"- Ended: {describe_times(ended)}",
-        f"- Began outside of working hours (Monday to Friday, {hours} on this machine's clock): {late}",
+        f"- Acknowledged: {describe_times(acknowledge_times)}",
+        f"- Ended: {describe_times(durations)}",
+        f"- Began outside of working hours (Monday to Friday, {hours} on this machine's clock): {off_hours_count}",
         f"- Began at night ({WAKING_HOURS.stop}:00 to {WAKING_HOURS.start}:00): {at_night}",
     ]
 
@@ -79,13 +79,13 @@ def _sum_seconds(outages: Sequence[UnplannedOutage]) -> float:
 def _describe_incident(group: Sequence[UnplannedOutage], until: float) -> list[str]:
     newest = group[-1]
     times = f"{len(group)} times, last " if len(group) > 1 else ""
-    lost = sum(o.lost or 0.0 for o in group)
+    lost_ops = sum(o.lost or 0.0 for o in group)
     parts = [
         f"{times}{_format_weekday_time(newest.began)}",
         "still open" if newest.ended >= until else format_length(_sum_seconds(group)),
     ]
-    if lost:
-        parts.append(f"about {format_count(lost)} operations lost")
+    if lost_ops:
+        parts.append(f"about {format_count(lost_ops)} operations lost")
     if newest.ticket:
         parts.append(f"ticket {newest.ticket}")
     name = f"{newest.fault} of {newest.component}" if newest.fault else f"{newest.component} {newest.symptom}".strip()

@@ -119,12 +119,12 @@ def build_incident_report(
     if not -SAME_INCIDENT_S <= began <= record.duration + SAME_INCIDENT_S:
         raise NotRecordedError("the flight record covers another time")
     pipeline = evaluate_record(record, until=None if over_wall is None else over_wall - started + MAX_RECOVERY_S)
-    found = min(
+    nearest = min(
         _find_candidates(pipeline.diagnosed, components), key=lambda j: abs(j.incident.began - began), default=None
     )
-    if found is None or abs(found.incident.began - began) > SAME_INCIDENT_S:
+    if nearest is None or abs(nearest.incident.began - began) > SAME_INCIDENT_S:
         raise NotRecordedError("a new analysis of the flight record shows no such incident")
-    incident = found.incident
+    incident = nearest.incident
     return IncidentReport(
         began_wall=started + incident.began,
         lasted_s=None if incident.ended is None else incident.ended - incident.began,
@@ -132,7 +132,7 @@ def build_incident_report(
             sorted(((v, t - incident.began) for v, t in incident.find_detection_times().items()), key=lambda d: d[1])
         ),
         findings=tuple(sorted(((f.seen - incident.began, f) for f in incident.findings), key=lambda f: f[0])),
-        diagnosis=found.diagnosis,
+        diagnosis=nearest.diagnosis,
         impact=measure_impact(list_client_intervals(record), incident.began, incident.ended),
         injector=tuple(_list_injector_acts(record, incident.began, incident.ended)),
         stats=build_client_stats(pipeline.cluster, incident.began, incident.ended),
@@ -143,10 +143,12 @@ def build_incident_report(
 def _list_injector_acts(record: FlightRecord, began: float, over: float | None) -> Iterator[tuple[float, str]]:
     for injection in list_injections(record.observations):
         if began - SAME_INCIDENT_S <= injection.began <= (over or record.duration):
-            what = f"{injection.fault or injection.command or 'something'} on {injection.target or 'the cluster'}"
-            yield injection.began - began, f"{what}: injected"
+            description = (
+                f"{injection.fault or injection.command or 'something'} on {injection.target or 'the cluster'}"
+            )
+            yield injection.began - began, f"{description}: injected"
             if injection.ended is not None:
-                yield injection.ended - began, f"{what}: reverted"
+                yield injection.ended - began, f"{description}: reverted"
 
 
 def _find_candidates(diagnosed: Iterable[DiagnosedIncident], components: Sequence[str]) -> list[DiagnosedIncident]:
@@ -166,13 +168,13 @@ def _read_start_time(record: FlightRecord) -> float | None:
 def list_client_intervals(record: FlightRecord) -> list[Interval]:
     """Return all intervals that the client reported, including those that a `Cluster` no longer keeps."""
     cluster = Cluster(sparse=record.sparse)
-    found = list[Interval]()
+    intervals = list[Interval]()
     for obs in heapq.merge(record.iterate_source(YCSB), record.iterate_source(OWN_LOAD), key=lambda obs: obs.t):
         cluster = fold(cluster, obs)
         newest = cluster.workload.intervals[-1:]
-        if newest and found[-1:] != [*newest]:
-            found += newest
-    return found
+        if newest and intervals[-1:] != [*newest]:
+            intervals += newest
+    return intervals
 
 
 def measure_impact(intervals: Sequence[Interval], began: float, over: float | None) -> ClientImpact | None:
@@ -185,27 +187,27 @@ def measure_impact(intervals: Sequence[Interval], began: float, over: float | No
     if len(before) < 2 or not median(before):
         return None
     baseline = median(before)
-    lost = 0.0
-    reduced = 0.0
+    lost_ops = 0.0
+    reduced_s = 0.0
     errors = 0
     lowest = baseline
     last = began
     for i in (i for i in intervals if i.t > began):
         silent = max(0.0, i.t - i.seconds - last)
         if silent > i.seconds / 2:
-            lost = lost + baseline * silent
-            reduced = reduced + silent
+            lost_ops = lost_ops + baseline * silent
+            reduced_s = reduced_s + silent
             lowest = 0.0
         last = i.t
         seconds = min(i.seconds, i.t - began)
-        back = i.ops >= RECOVERED_SHARE * baseline
-        if back and over is not None and i.t >= over:
+        is_recovered = i.ops >= RECOVERED_SHARE * baseline
+        if is_recovered and over is not None and i.t >= over:
             break
-        if not back:
-            lost = lost + (baseline - i.ops) * seconds
-            reduced = reduced + seconds
+        if not is_recovered:
+            lost_ops = lost_ops + (baseline - i.ops) * seconds
+            reduced_s = reduced_s + seconds
             lowest = min(lowest, i.ops)
         errors += i.errors
         if over is not None and i.t > over + MAX_RECOVERY_S:
             break
-    return ClientImpact(baseline, lost, lowest, reduced, errors)
+    return ClientImpact(baseline, lost_ops, lowest, reduced_s, errors)

@@ -72,28 +72,28 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     notes = tuple(e.text for e in entries if e.what == TicketAct.NOTE)
     fault, cause = (str(ticket.diagnosis.get(name) or "") for name in ("fault", "narrative"))
     began: float | None = None
-    ended = until
-    injected = False
-    lost = None
-    acknowledged = None
+    ended_at = until
+    is_injected = False
+    lost_ops = None
+    acknowledged_at = None
     for entry in (*entries, None):
         if entry is None or entry.what in ("opened", "back", "reopened"):
-            if began is not None and not injected:
-                place = (ticket.component, ticket.symptom, began, ended)
-                yield UnplannedOutage(*place, ticket.id, lost, fault, cause, notes, acknowledged)
+            if began is not None and not is_injected:
+                place = (ticket.component, ticket.symptom, began, ended_at)
+                yield UnplannedOutage(*place, ticket.id, lost_ops, fault, cause, notes, acknowledged_at)
             if entry is not None:
                 began = entry.at_wall
-                ended = until
-                injected = False
-                lost = None
-                acknowledged = None
+                ended_at = until
+                is_injected = False
+                lost_ops = None
+                acknowledged_at = None
         elif entry.what == "over":
-            ended = entry.at_wall
-            lost = parse_lost_operations(entry.text)
+            ended_at = entry.at_wall
+            lost_ops = parse_lost_operations(entry.text)
         elif entry.what == INJECTED_ENTRY:
-            injected = True
-        elif entry.what == TicketState.ACKNOWLEDGED and acknowledged is None:
-            acknowledged = entry.at_wall
+            is_injected = True
+        elif entry.what == TicketState.ACKNOWLEDGED and acknowledged_at is None:
+            acknowledged_at = entry.at_wall
 
 
 def _is_injected(ticket: Ticket, faults: Sequence[FaultTime]) -> bool:
@@ -115,11 +115,11 @@ def calculate_kpis(
         _calculate_uptime(c, [o for o in in_window if c in o.component.split(",")], watched, (since, until))
         for c in _list_components(watched)
     ]
-    unresolved = [t for t, _ in histories if t.severity == "critical" and t.state is not TicketState.RESOLVED]
-    critical = [t for t in unresolved if not _is_injected(t, faults)]
+    unresolved_tickets = [t for t, _ in histories if t.severity == "critical" and t.state is not TicketState.RESOLVED]
+    critical = [t for t in unresolved_tickets if not _is_injected(t, faults)]
     hours = sum_watched_seconds(watched, since, until) / 3600
     begun = sum(since <= o.began for o in in_window)
-    decided = [r.status == "HYPOTHESIS_CONFIRMED" for r in runs if r.status.startswith("HYPOTHESIS_")]
+    confirmations = [r.status == "HYPOTHESIS_CONFIRMED" for r in runs if r.status.startswith("HYPOTHESIS_")]
     return [
         *rows,
         *_build_percentile_kpis("detection", [r.detection_s for r in runs], TARGET_DETECTION_S),
@@ -142,10 +142,10 @@ def calculate_kpis(
         ),
         build_kpi(
             "hypotheses confirmed",
-            100 * sum(decided) / len(decided) if decided else None,
+            100 * sum(confirmations) / len(confirmations) if confirmations else None,
             "%",
             TARGET_CONFIRMED,
-            pluralize(len(decided), "run"),
+            pluralize(len(confirmations), "run"),
             at_least=True,
         ),
     ]
@@ -164,19 +164,19 @@ def _calculate_uptime(
     component: str, down: Sequence[UnplannedOutage], watched: Sequence[WatchedTime], window: tuple[float, float]
 ) -> Kpi:
     """Return the uptime of a component, as a share of the time in which it was watched."""
-    mine = (w for w in watched if component in w.components)
-    spans = _merge_spans((max(window[0], w.began_wall), min(window[1], w.until_wall)) for w in mine)
+    watched_times = (w for w in watched if component in w.components)
+    spans = _merge_spans((max(window[0], w.began_wall), min(window[1], w.until_wall)) for w in watched_times)
     down_spans = _merge_spans((o.began, o.ended) for o in down if o.symptom in DOWN_SYMPTOMS)
     total = _sum_spans(spans)
-    lost = sum(max(0.0, min(b, d) - max(a, c)) for a, b in spans for c, d in down_spans)
-    value = 100 * (1 - lost / total) if total >= MIN_WATCHED_S else None
+    lost_s = sum(max(0.0, min(b, d) - max(a, c)) for a, b in spans for c, d in down_spans)
+    value = 100 * (1 - lost_s / total) if total >= MIN_WATCHED_S else None
     return build_kpi(f"uptime {component}", value, "%", TARGET_UPTIME, f"{total / 3600:.1f} h", at_least=True)
 
 
 def _build_percentile_kpis(name: str, values: Iterable[float | None], most: float) -> list[Kpi]:
-    measured = sorted(v for v in values if v is not None)
-    n = pluralize(len(measured), "run")
-    return [build_kpi(f"{name} p{p}", find_percentile(measured, p), "s", most, n) for p in (50, 95)]
+    measured_values = sorted(v for v in values if v is not None)
+    n = pluralize(len(measured_values), "run")
+    return [build_kpi(f"{name} p{p}", find_percentile(measured_values, p), "s", most, n) for p in (50, 95)]
 
 
 def find_percentile(ordered: Sequence[float], p: int) -> float | None:
@@ -190,10 +190,10 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
     Args:
         n: The number of cases.
     """
-    reached = value is not None and (value >= target if at_least else value <= target)
+    is_reached = value is not None and (value >= target if at_least else value <= target)
     if value is None:
         result = KpiResult.NO_DATA
-    elif reached:
+    elif is_reached:
         result = KpiResult.PASS
     else:
         result = KpiResult.FAIL
@@ -207,13 +207,13 @@ def sum_watched_seconds(watched: Iterable[WatchedTime], since: float, until: flo
 
 def _merge_spans(spans: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
     """Merge overlapping spans: two consoles that watch the same hour count as one hour."""
-    joined: list[tuple[float, float]] = []
+    joined_spans: list[tuple[float, float]] = []
     for began, ended in sorted(s for s in spans if s[1] > s[0]):
-        if joined and began <= joined[-1][1]:
-            joined[-1] = (joined[-1][0], max(joined[-1][1], ended))
+        if joined_spans and began <= joined_spans[-1][1]:
+            joined_spans[-1] = (joined_spans[-1][0], max(joined_spans[-1][1], ended))
         else:
-            joined.append((began, ended))
-    return joined
+            joined_spans.append((began, ended))
+    return joined_spans
 
 
 def _sum_spans(spans: Sequence[tuple[float, float]]) -> float:

@@ -62,8 +62,8 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
     """Return the figures of a period, given in Unix seconds. A number of people is no success and no failure."""
     active = [login for login in logins if since <= login.at_wall < until]
     people = {login.login for login in active}
-    tried = [a.passed for a in attempts if since <= a.at_wall < until]
-    share = 100 * sum(tried) / len(tried) if tried else None
+    drill_results = [a.passed for a in attempts if since <= a.at_wall < until]
+    share = 100 * sum(drill_results) / len(drill_results) if drill_results else None
     first_tries: dict[str, float] = {}
     first_passes: dict[str, float] = {}
     for attempt in attempts:
@@ -75,7 +75,7 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
     repeats = [a.passed for a in list_repeats(attempts) if since <= a.at_wall < until]
     retention, retention_result = (100 * fmean(repeats), KpiResult.COUNT) if repeats else (None, KpiResult.NO_DATA)
     return [
-        build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(tried), "attempt"), at_least=True),
+        build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(drill_results), "attempt"), at_least=True),
         Kpi("time to a first passed drill", learning, "min", "-", result, pluralize(len(minutes), "learner")),
         Kpi("drills passed again", retention, "%", "-", retention_result, pluralize(len(repeats), "repeat")),
         Kpi("people on this machine", float(len(people)), "", "-", KpiResult.COUNT, f"{len(active)} h of use"),
@@ -98,14 +98,18 @@ def select_quiet_minutes(minutes: Sequence[Measurement], faults: Sequence[FaultT
 
 def measure_service(since: float, until: float, minutes: Sequence[ClientMinute]) -> list[Kpi]:
     """Return the figures of a period, given in Unix seconds."""
-    served = [m for m in minutes if since <= m.at_wall < until]
-    asked = sum(m.operations + m.failed for m in served)
-    failed = sum(m.failed for m in served)
-    slowest = find_percentile(sorted(m.answer_ms for m in served if m.operations), 95)
+    period_minutes = [m for m in minutes if since <= m.at_wall < until]
+    request_count = sum(m.operations + m.failed for m in period_minutes)
+    failed = sum(m.failed for m in period_minutes)
+    slowest = find_percentile(sorted(m.answer_ms for m in period_minutes if m.operations), 95)
     return [
-        build_kpi("answer time p95", slowest, "ms", TARGET_ANSWER_MS, pluralize(len(served), "minute")),
+        build_kpi("answer time p95", slowest, "ms", TARGET_ANSWER_MS, pluralize(len(period_minutes), "minute")),
         build_kpi(
-            "failed requests", 100 * failed / asked if asked else None, "%", TARGET_FAILED, pluralize(asked, "request")
+            "failed requests",
+            100 * failed / request_count if request_count else None,
+            "%",
+            TARGET_FAILED,
+            pluralize(request_count, "request"),
         ),
     ]
 
@@ -175,8 +179,8 @@ class PeriodFigures:
 
     def list_outages_between(self, since: float, until: float) -> list[UnplannedOutage]:
         """Return the outages that overlap a time. It may be before the period: the tickets' histories are whole."""
-        found = list_outages(self.histories, until, self.faults)
-        return [o for o in found if o.began < until and o.ended > since]
+        outages = list_outages(self.histories, until, self.faults)
+        return [o for o in outages if o.began < until and o.ended > since]
 
     def list_trends(self, parts: int) -> list[Kpi]:
         """Return the figures, each with its values in `parts` equal parts of the period."""
@@ -184,29 +188,29 @@ class PeriodFigures:
         of_parts: list[dict[str, float | None]] = []
         for n in range(parts):
             began = self.since + n * step
-            ended = self.since + (n + 1) * step
-            done = [r for r in self.runs if began <= r.ended_wall < ended]
-            seen = [w for w in self.watched if w.began_wall < ended and w.until_wall > began]
-            figures = calculate_kpis(began, ended, done, self.histories, seen, self.faults)
-            figures += measure_service(began, ended, self.minutes)
-            figures += measure_answers(began, ended, self.answers)
-            figures += count_people(began, ended, self.logins, self.attempts)
-            figures += count_use(began, ended, self.counts)
+            ended_at = self.since + (n + 1) * step
+            step_runs = [r for r in self.runs if began <= r.ended_wall < ended_at]
+            step_watched = [w for w in self.watched if w.began_wall < ended_at and w.until_wall > began]
+            figures = calculate_kpis(began, ended_at, step_runs, self.histories, step_watched, self.faults)
+            figures += measure_service(began, ended_at, self.minutes)
+            figures += measure_answers(began, ended_at, self.answers)
+            figures += count_people(began, ended_at, self.logins, self.attempts)
+            figures += count_use(began, ended_at, self.counts)
             of_parts.append({k.name: k.value for k in figures})
         return [replace(k, course=tuple(part.get(k.name) for part in of_parts)) for k in self.kpis]
 
 
 async def load_period_figures(db: Database, since: float, until: float, mode: str) -> PeriodFigures:
     """Load the figures for clusters of one mode (`LIVE`, `SIMULATED`). Raises StorageError."""
-    listed = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]
-    histories = [(t, await tickets.list_entries(db, t.id)) for t in listed]
+    mode_tickets = [t for t in await tickets.list_tickets(db, most=-1) if t.mode == mode]
+    histories = [(t, await tickets.list_entries(db, t.id)) for t in mode_tickets]
     listed_runs = [r for r in await runs.list_runs(db, since, until) if r.mode == mode]
-    done = [r for r in listed_runs if r.type != DEMO_TYPE]
-    watched = await watch_log.list_watched_times(db, since, until, (mode,))
+    experiment_runs = [r for r in listed_runs if r.type != DEMO_TYPE]
+    watched_times = await watch_log.list_watched_times(db, since, until, (mode,))
     faults = await list_fault_times(db, until)
     logins = await list_login_hours(db, since, until)
     attempts = await drill_attempts.list_attempts(db)
-    kpis = calculate_kpis(since, until, done, histories, watched, faults)
+    kpis = calculate_kpis(since, until, experiment_runs, histories, watched_times, faults)
     minutes = select_quiet_minutes(await watch_log.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
     answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
@@ -214,9 +218,21 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     kpis += count_people(since, until, logins, attempts)
     counts = await list_counts(db, since, until)
     kpis += count_use(since, until, counts)
-    demos = len(listed_runs) - len(done)
+    demos = len(listed_runs) - len(experiment_runs)
     figures = PeriodFigures(
-        since, until, done, histories, watched, kpis, faults, demos, logins, attempts, minutes, counts, answers
+        since,
+        until,
+        experiment_runs,
+        histories,
+        watched_times,
+        kpis,
+        faults,
+        demos,
+        logins,
+        attempts,
+        minutes,
+        counts,
+        answers,
     )
     return replace(figures, is_simulated=mode == "SIMULATED")
 

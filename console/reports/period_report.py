@@ -87,18 +87,18 @@ def build_period_report(
         is_simulated: Whether all of it is of simulated clusters.
     """
     open_from = until if known_until is None else known_until
-    confirmed = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
+    confirmed_runs = [r for r in runs if r.status == "HYPOTHESIS_CONFIRMED"]
     findings = [f for r in runs for f in _list_findings(r)]
     simulated = 0 if is_simulated else sum(r.mode == "SIMULATED" for r in runs)
-    missed = [f"{k.name} is {k.value_text} (target {k.target})" for k in missed_targets]
+    missed_texts = [f"{k.name} is {k.value_text} (target {k.target})" for k in missed_targets]
     lines = [
         f"# Resilience report{' of simulated clusters' if is_simulated else ''}",
         "",
         f"- Period: {_format_day(since)} to {_format_day(until)}",
         f"- Experiments run: {len(runs)}{f' ({simulated} on simulated clusters)' if simulated else ''}",
-        f"- Hypotheses confirmed: {len(confirmed)}",
+        f"- Hypotheses confirmed: {len(confirmed_runs)}",
         f"- Vulnerabilities found: {len(findings)}",
-        *(f"- Target missed: {_escape_cell(text)}" for text in missed),
+        *(f"- Target missed: {_escape_cell(text)}" for text in missed_texts),
         "",
         "## Summary",
         "",
@@ -140,22 +140,22 @@ def _build_summary(runs: Sequence[StoredRun]) -> list[str]:
     head = format_table_head("experiment", "runs", "confirmed", "rejected", "failed", "detection, s", "recovery, s")
     rows = []
     for name in sorted({r.experiment for r in runs}):
-        mine = [r for r in runs if r.experiment == name]
-        counted = Counter(r.status for r in mine)
-        statuses = [counted[f"{s}"] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
-        detection = _format_range([r.detection_s for r in mine])
-        recovery = _format_range([r.recovery_s for r in mine])
-        cells = [_escape_cell(name), len(mine), *statuses, detection, recovery]
+        experiment_runs = [r for r in runs if r.experiment == name]
+        status_counts = Counter(r.status for r in experiment_runs)
+        statuses = [status_counts[f"{s}"] for s in ("HYPOTHESIS_CONFIRMED", "HYPOTHESIS_REJECTED", "EXPERIMENT_FAILED")]
+        detection = _format_range([r.detection_s for r in experiment_runs])
+        recovery = _format_range([r.recovery_s for r in experiment_runs])
+        cells = [_escape_cell(name), len(experiment_runs), *statuses, detection, recovery]
         rows.append("| " + " | ".join(str(c) for c in cells) + " |")
     return [*head, *rows]
 
 
 def _format_range(values: Sequence[float | None]) -> str:
-    measured = [v for v in values if v is not None]
-    if not measured:
+    measured_values = [v for v in values if v is not None]
+    if not measured_values:
         return "-"
-    low = min(measured)
-    high = max(measured)
+    low = min(measured_values)
+    high = max(measured_values)
     return f"{low:.1f}" if high - low < 0.05 else f"{low:.1f} to {high:.1f}"
 
 
@@ -177,10 +177,10 @@ def _build_checklist(runs: Sequence[StoredRun], outages: Sequence[UnplannedOutag
             if run.experiment not in advice[text]:
                 advice[text].append(run.experiment)
     todo = [f"{text} ({', '.join(names[:3])})" for text, names in advice.items()]
-    counted = Counter((o.ticket, o.component) for o in outages)
+    outage_counts = Counter((o.ticket, o.component) for o in outages)
     todo += [
         f"{component} failed {times} times: remove the cause, or write a runbook for it ({ticket or 'no ticket'})"
-        for (ticket, component), times in counted.most_common()
+        for (ticket, component), times in outage_counts.most_common()
         if times > 1
     ]
     silent = sorted({o.ticket for o in outages if o.ticket and not o.notes})

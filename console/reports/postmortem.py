@@ -104,8 +104,8 @@ def _describe_duration(case: PostmortemCase) -> str:
 def _build_summary(case: PostmortemCase) -> list[str]:
     t = case.ticket
     narrative = str(t.diagnosis.get("narrative") or "")
-    known = f"It had been injected: {t.injection}. " if t.injection else ""
-    return ["## Summary", "", _escape_text(f"{known}{narrative}") or "There is no diagnosis yet.", ""]
+    injection_text = f"It had been injected: {t.injection}. " if t.injection else ""
+    return ["## Summary", "", _escape_text(f"{injection_text}{narrative}") or "There is no diagnosis yet.", ""]
 
 
 def _build_impact(case: PostmortemCase) -> list[str]:
@@ -139,12 +139,14 @@ def _build_timeline(case: PostmortemCase) -> list[str]:
         for t, finding in case.report.findings[:MAX_FINDINGS]:
             vantage = case.report.platform if finding.vantage == DOCKER else finding.vantage.value
             rows.append((began + t, f"{vantage}: {finding.text}"))
-    shown = [f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])]
+    table_rows = [
+        f"| {format_utc_clock(wall)} | {_escape_cell(text)} |" for wall, text in sorted(rows, key=lambda r: r[0])
+    ]
     return [
         f"## Timeline of {format_utc_date(case.ticket.began_wall)} (UTC)",
         "",
         *format_table_head("time", "event"),
-        *shown,
+        *table_rows,
         "",
     ]
 
@@ -196,31 +198,31 @@ def _build_actions(case: PostmortemCase) -> list[str]:
 
 def _build_proposals(case: PostmortemCase) -> list[str]:
     """Propose changes, and only those that follow from the facts above."""
-    found = []
+    proposals = []
     if case.report is not None:
-        seen = dict(case.report.detected)
-        first = min(seen.values(), default=0.0)
-        pd = seen.get(Vantage.PD.value)
-        if seen and pd is None:
-            found.append("PD never detected it: an alert based on PD alone would not have fired.")
+        detection_times = dict(case.report.detected)
+        first = min(detection_times.values(), default=0.0)
+        pd = detection_times.get(Vantage.PD.value)
+        if detection_times and pd is None:
+            proposals.append("PD never detected it: an alert based on PD alone would not have fired.")
         elif pd is not None and pd - first > TARGET_DETECTION_S:
-            found.append(
+            proposals.append(
                 f"PD noticed {pd - first:.0f} s after the first vantage point: alert on probes or containers too."
             )
-        if Vantage.WORKLOAD.value in seen and seen[Vantage.WORKLOAD.value] == first:
-            found.append("Clients noticed it before any other vantage point: look for an earlier signal.")
+        if Vantage.WORKLOAD.value in detection_times and detection_times[Vantage.WORKLOAD.value] == first:
+            proposals.append("Clients noticed it before any other vantage point: look for an earlier signal.")
         if case.report.diagnosis.action:
-            found.append(f"The advice of the diagnosis, as a runbook step: {case.report.diagnosis.action}")
+            proposals.append(f"The advice of the diagnosis, as a runbook step: {case.report.diagnosis.action}")
     if case.ticket.count > 1:
-        found.append(f"It has occurred {case.ticket.count} times: fix the cause, not the occurrence.")
-    lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(found, 1)]
+        proposals.append(f"It has occurred {case.ticket.count} times: fix the cause, not the occurrence.")
+    lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(proposals, 1)]
     return ["## What to change (proposals)", "", *(lines or ["Nothing follows from the record alone."]), ""]
 
 
 def _build_questions(case: PostmortemCase) -> list[str]:
     t = case.ticket
     notes = [e for e in case.occurrence if e.what == "note"]
-    asked = [
+    questions = [
         ("What caused it? An explanation says what failed, not why.", not t.injection),
         (
             "What was done to end it? There is no record of it.",
@@ -231,7 +233,7 @@ def _build_questions(case: PostmortemCase) -> list[str]:
         ("When will it end? It is still open.", t.over_wall is None),
         ("Did an alert reach somebody, and how soon?", True),
     ]
-    return ["## Open questions", "", *(f"- [ ] {text}" for text, applies in asked if applies), ""]
+    return ["## Open questions", "", *(f"- [ ] {text}" for text, applies in questions if applies), ""]
 
 
 def _is_impact_unknown(case: PostmortemCase) -> bool:

@@ -51,7 +51,7 @@ def _build_overview(results: Results) -> Element:
     codes: list[int] = [get_exit_code(run) for run in runs]
     if results.problem:
         codes.append(results.problem_code)
-    confirmed = sum(get_exit_code(run) == ExitCode.OK for run in runs)
+    confirmed_count = sum(get_exit_code(run) == ExitCode.OK for run in runs)
     total = len(runs) + len(results.left_out)
     worst = max((run for run in runs if run.outage), key=lambda run: run.outage_s or 0.0, default=None)
     rows: list[Sequence[Element | str]] = [
@@ -69,7 +69,7 @@ def _build_overview(results: Results) -> Element:
         tag("h1", results.title),
         _build_verdict(
             _TONES.get(max(codes, default=ExitCode.NOT_RUN), "bad"),
-            f"{confirmed} of {total} confirmed" if total else "No result",
+            f"{confirmed_count} of {total} confirmed" if total else "No result",
             record.outage if record else worst_outage,
             results.problem,
         ),
@@ -125,9 +125,9 @@ def _build_figures(run: StoredRun) -> Element:
 
 
 def _build_legend(run: StoredRun) -> Element | None:
-    seen = run.facts.get("series", {}).get("level", ())
+    levels = run.facts.get("series", {}).get("level", ())
     keys = [
-        tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in seen
+        tag("span", tag("i", style=f"background:{c}"), level) for level, c in LEVEL_COLOURS.items() if level in levels
     ]
     return tag("p", "Shaded: the fault, until its revert is verified. Level:", *keys, class_="legend") if keys else None
 

@@ -106,8 +106,8 @@ def _find_obstacle(first: Series, second: Series) -> str:
         return "these are runs of different experiments"
     if {run.id for run in first} & {run.id for run in second}:
         return "both sides have the same runs"
-    if untested := next((run for run in runs if run.status == Status.FAILED), None):
-        return f"the run {untested.id} tested nothing"
+    if untested_run := next((run for run in runs if run.status == Status.FAILED), None):
+        return f"the run {untested_run.id} tested nothing"
     if min(len(first), len(second)) < MIN_RUNS:
         return f"their noise is unknown until each side has {MIN_RUNS} runs (`experiment run --repeat {MIN_RUNS}`)"
     return ""

@@ -109,14 +109,14 @@ def _draw_axes(end: float, top: float) -> Iterator[Element]:
 
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
     """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
-    named: list[str] = []
+    labels: list[str] = []
     for share, what in marks:
         x = f"{share:.2f}%"
         colour = _MARK_COLOURS[what]
-        y = 14 + 16 * (len(named) % 2)
-        yield tag("line", x1=x, x2=x, y1=TOP if what in named else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
-        if what not in named:
-            named.append(what)
+        y = 14 + 16 * (len(labels) % 2)
+        yield tag("line", x1=x, x2=x, y1=TOP if what in labels else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
+        if what not in labels:
+            labels.append(what)
             if share > 85:
                 anchor = "end"
             elif share > 10:

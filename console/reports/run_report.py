@@ -43,10 +43,10 @@ _PASS_WORDS = {True: "PASS", False: "FAIL", None: "NOT CHECKED"}
 def build_stores_section(run: Run) -> list[str]:
     """Return the stores' utilisation, and where lost replicas could go. Of many stores the busiest are listed."""
     stores = run.effects.stores
-    short = run.effects.short_regions
+    short_regions = run.effects.short_regions
     if not stores:
         return []
-    listed = sorted(stores, key=lambda s: (s.store not in run.intended, -(s.under_fault.cpu_percent or 0.0)))
+    sorted_stores = sorted(stores, key=lambda s: (s.store not in run.intended, -(s.under_fault.cpu_percent or 0.0)))
     spare = [s.store for s in stores if s.spare]
     names = escape_markdown_cell(", ".join(spare), 300)
     return [
@@ -55,12 +55,17 @@ def build_stores_section(run: Run) -> list[str]:
         "Right before the fault, and at its end:",
         "",
         *format_table_head("store", "state under the fault", "leaders", "CPU, % of its cores", "disk used, %"),
-        *map(_format_store, listed[:MAX_ROWS]),
+        *map(_format_store, sorted_stores[:MAX_ROWS]),
         "",
         *([f"- Not listed: {pluralize(len(stores) - MAX_ROWS, 'less busy store')}"] if len(stores) > MAX_ROWS else []),
         f"- Could take lost replicas: {names or 'no store; each is unwell or holds every region already'}",
-        *([f"- Replicas on lost stores: {lost[0]} → {lost[1]}"] if (lost := run.effects.lost_replicas) else []),
-        f"- Regions that lack a replica at the end of the run: {'not measured' if short is None else short}",
+        *(
+            [f"- Replicas on lost stores: {lost_replicas[0]} → {lost_replicas[1]}"]
+            if (lost_replicas := run.effects.lost_replicas)
+            else []
+        ),
+        "- Regions that lack a replica at the end of the run: "
+        f"{'not measured' if short_regions is None else short_regions}",
         "",
     ]
 
@@ -236,8 +241,8 @@ def _build_results(run: Run) -> list[str]:
             f"| steady state | holds again | {_describe_steady_state(run.steady_after)} | "
             f"{_PASS_WORDS[run.steady_after]} |"
         )
-    recovered = "not recovered" if run.recovery_s is None else f"{run.recovery_s:.1f} s"
-    return [*lines, "", f"Time to recover after the revert began: {recovered}.", ""]
+    recovery_text = "not recovered" if run.recovery_s is None else f"{run.recovery_s:.1f} s"
+    return [*lines, "", f"Time to recover after the revert began: {recovery_text}.", ""]
 
 
 def _build_load_steps(run: Run) -> list[str]:
@@ -246,10 +251,12 @@ def _build_load_steps(run: Run) -> list[str]:
         return []
     rows = []
     for load in run.loads:
-        offered = "unlimited" if load.offered is None else f"{load.offered:,.0f}"
-        asked = "peak" if load.percent is None else f"{load.percent:g} %"
-        fared = f"{_format_number(load.latency_ms, 2)} | {_format_number(load.errors_percent, 3)}"
-        rows.append(f"| {_escape_cell(load.step)} | {asked} | {offered} | {load.reached:,.0f} | {fared} |")
+        offered_text = "unlimited" if load.offered is None else f"{load.offered:,.0f}"
+        load_text = "peak" if load.percent is None else f"{load.percent:g} %"
+        result_text = f"{_format_number(load.latency_ms, 2)} | {_format_number(load.errors_percent, 3)}"
+        rows.append(
+            f"| {_escape_cell(load.step)} | {load_text} | {offered_text} | {load.reached:,.0f} | {result_text} |"
+        )
     return [
         "## Load steps",
         "",
@@ -319,38 +326,38 @@ def _build_unexpected(run: Run) -> list[str]:
 
 def _build_advice(run: Run) -> list[str]:
     lines = [f"{n}. {_escape_text(text)}" for n, text in enumerate(run.advice, 1)]
-    nothing = "none: everything held" if run.exit_code == 0 else "none"
-    return ["## Recommendations", "", *(lines or [nothing]), ""]
+    empty_text = "none: everything held" if run.exit_code == 0 else "none"
+    return ["## Recommendations", "", *(lines or [empty_text]), ""]
 
 
 def _build_blast_radius(run: Run) -> list[str]:
     if not run.intended:
         return ["## Blast Radius Measured", "", "not measured: nothing was injected", ""]
-    unintended = [c for c in run.deviated if c not in run.intended]
+    unintended_components = [c for c in run.deviated if c not in run.intended]
     return [
         "## Blast Radius Measured",
         "",
         f"- Intended: {_escape_text(', '.join(run.intended))} "
         f"(at most {pluralize(run.experiment.max_targets, 'target')})",
         f"- Affected: {_escape_text(', '.join(run.deviated)) or 'no component deviated'}",
-        f"- Beyond the intended: {_escape_text(', '.join(unintended)) or 'none'}",
-        f"- Verdict: {_describe_radius(run, unintended)}",
+        f"- Beyond the intended: {_escape_text(', '.join(unintended_components)) or 'none'}",
+        f"- Verdict: {_describe_radius(run, unintended_components)}",
         "",
     ]
 
 
 def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
     """Return whether the affected components stayed within the intended ones."""
-    meant = (
+    scope_text = (
         f"intended {_escape_text(', '.join(run.intended))}; affected "
         f"{_escape_text(', '.join(run.deviated)) or 'nothing'}"
     )
     is_in_turn = any(step.reverts for step in run.experiment.method)
     if len(run.intended) > run.experiment.max_targets and not is_in_turn:
-        return f"{meant}: more targets ({len(run.intended)}) than were allowed ({run.experiment.max_targets})"
+        return f"{scope_text}: more targets ({len(run.intended)}) than were allowed ({run.experiment.max_targets})"
     if unintended:
-        return f"{meant}: beyond the intended radius by {len(unintended)} component(s)"
-    return f"{meant}: within the intended radius"
+        return f"{scope_text}: beyond the intended radius by {len(unintended)} component(s)"
+    return f"{scope_text}: within the intended radius"
 
 
 def _build_rollback(run: Run) -> list[str]:

@@ -63,14 +63,14 @@ def format_week_context(week: PeriodFigures, context: WeekContext) -> str:
 
 
 def _list_open_tickets(week: PeriodFigures) -> list[str]:
-    unresolved = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
+    unresolved_tickets = [t for t, _ in week.histories if t.state is not TicketState.RESOLVED]
     lines = [
         f"- {t.id}, {t.severity}, {t.state}, since {format_utc_date(t.began_wall)}: "
         + escape_markdown_cell(f"{t.component} {t.symptom}{' (from an injected fault)' if t.injection else ''}", 200)
-        for t in sorted(unresolved, key=lambda t: (t.severity != "critical", t.began_wall))
+        for t in sorted(unresolved_tickets, key=lambda t: (t.severity != "critical", t.began_wall))
     ]
-    left = len(lines) - MAX_OPEN_TICKETS
-    return [*lines[:MAX_OPEN_TICKETS], f"- and {left} more"] if left > 0 else lines[:MAX_OPEN_TICKETS]
+    hidden_count = len(lines) - MAX_OPEN_TICKETS
+    return [*lines[:MAX_OPEN_TICKETS], f"- and {hidden_count} more"] if hidden_count > 0 else lines[:MAX_OPEN_TICKETS]
 
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
@@ -78,39 +78,39 @@ def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
     for back in range(TREND_WEEKS):
         since = week.since - back * WEEK_S
         until = min(week.until, since + WEEK_S)
-        confirmed = [r.status == Status.CONFIRMED.value for r in context.runs if since <= r.began_wall < until]
+        confirmations = [r.status == Status.CONFIRMED.value for r in context.runs if since <= r.began_wall < until]
         watched_s = sum_watched_seconds(context.watched, since, until)
         outages = week.list_outages_between(since, until)
         incidents = summarize_outages(outages) if watched_s or outages else "unknown"
-        cells = (format_utc_date(since), format_length(watched_s), len(confirmed), sum(confirmed), incidents)
+        cells = (format_utc_date(since), format_length(watched_s), len(confirmations), sum(confirmations), incidents)
         rows.append(f"| {' | '.join(map(str, cells))} |")
     return rows
 
 
 def _list_changed_results(week: PeriodFigures, all_runs: Sequence[StoredRun]) -> list[str]:
     """Name each experiment whose newest verdict differs from its last one before the week."""
-    decided = [(r, _WORD_BY_STATUS[r.status]) for r in all_runs if r.status in _WORD_BY_STATUS]
-    before = {r.experiment: word for r, word in decided if r.began_wall < week.since}
-    newest = {r.experiment: word for r, word in decided}
+    decided_runs = [(r, _WORD_BY_STATUS[r.status]) for r in all_runs if r.status in _WORD_BY_STATUS]
+    before = {r.experiment: word for r, word in decided_runs if r.began_wall < week.since}
+    newest = {r.experiment: word for r, word in decided_runs}
     return [f"{name}: now {newest[name]}, before {word}" for name, word in before.items() if newest[name] != word]
 
 
 def _describe_trials(results: Sequence[TrialResult]) -> str:
     if not results:
         return "The failure modes were never tested here."
-    defended = sum(r.result == TrialOutcome.DEFENDED for r in results)
+    defended_count = sum(r.result == TrialOutcome.DEFENDED for r in results)
     failed = ", ".join(r.scenario for r in results if r.result == TrialOutcome.FAILED) or "none"
     oldest = format_utc_date(min(r.at_wall for r in results))
-    return f"Failure modes, simulated since {oldest}: {defended} of {len(results)} defended; failed: {failed}."
+    return f"Failure modes, simulated since {oldest}: {defended_count} of {len(results)} defended; failed: {failed}."
 
 
 def build_subject(figures: PeriodFigures) -> str:
     """Return the subject. A week that nobody watched is not called free of incidents."""
     day = datetime.datetime.fromtimestamp(figures.until - 1, datetime.UTC).strftime("%Y-%m-%d")
-    missed = len(figures.missed_targets)
+    missed_count = len(figures.missed_targets)
     is_evaluated = any(k.result == "PASS" for k in figures.kpis)
-    if missed:
-        result = f"{pluralize(missed, 'target')} missed"
+    if missed_count:
+        result = f"{pluralize(missed_count, 'target')} missed"
     else:
         result = "no target missed" if is_evaluated else "no target measured"
     incidents = pluralize(len(figures.outages), "incident") if figures.outages or figures.watched_s else "not watched"
@@ -126,8 +126,8 @@ def build_text(
         earlier: The outages of the period before, to compare with.
     """
     targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
-    unmeasured = [k.name for k in figures.kpis if k.value is None]
-    without_data = f"\nNot measured in this period: {', '.join(unmeasured)}.\n" if unmeasured else ""
+    unmeasured_names = [k.name for k in figures.kpis if k.value is None]
+    without_data = f"\nNot measured in this period: {', '.join(unmeasured_names)}.\n" if unmeasured_names else ""
     report = build_period_report(
         figures.runs,
         figures.since,
@@ -139,8 +139,8 @@ def build_text(
         missed_targets=figures.missed_targets,
         is_simulated=figures.is_simulated,
     )
-    beyond = format_week_context(figures, context) if context is not None else ""
-    return f"{report}{beyond}\n## Targets\n\n{targets}{without_data}"
+    context_text = format_week_context(figures, context) if context is not None else ""
+    return f"{report}{context_text}\n## Targets\n\n{targets}{without_data}"
 
 
 def build_letter(
@@ -162,9 +162,9 @@ def build_letter(
     message["Date"] = format_datetime(datetime.datetime.fromtimestamp(figures.until, datetime.UTC))
     message["Message-ID"] = make_msgid("chaos-console", domain="localhost")
     message["X-Unsent"] = "1"  # mail programs open it as a draft
-    written = build_text(figures, earlier, context)
-    message.set_content(format_plain_text(written))
-    shown = MarkdownIt("commonmark", {"html": False}).enable("table").render(written)
+    markdown = build_text(figures, earlier, context)
+    message.set_content(format_plain_text(markdown))
+    shown = MarkdownIt("commonmark", {"html": False}).enable("table").render(markdown)
     cid = make_msgid("plot", domain="localhost")
     picture = f'<p><img src="cid:{cid[1:-1]}" alt="Incidents a day"></p>'
     html = f"<!doctype html><html><head><style>{_PAGE_STYLE}</style></head><body>{shown}{picture}</body></html>"

@@ -52,16 +52,18 @@ async def run_deciding_test(
 
 
 async def _read_state(name: str, details: DetailsReader) -> str:
-    seen = await details(name)
-    if seen.error:
-        return seen.error
-    shown = ("state", "started", "restarts", "networks", "limits")
-    return "; ".join(f"{label} {value}" for label, value in seen.inspected if label in shown)
+    instance_details = await details(name)
+    if instance_details.error:
+        return instance_details.error
+    shown_fields = ("state", "started", "restarts", "networks", "limits")
+    return "; ".join(f"{label} {value}" for label, value in instance_details.inspected if label in shown_fields)
 
 
 async def _read_log(name: str, details: DetailsReader) -> str:
-    seen = await details(name)
-    return seen.error or (" | ".join(line[:120] for line in seen.log[-3:]) or "its log is empty")
+    instance_details = await details(name)
+    return instance_details.error or (
+        " | ".join(line[:120] for line in instance_details.log[-3:]) or "its log is empty"
+    )
 
 
 async def _probe_port(name: str, directory: ComponentAddresses) -> str:
@@ -90,14 +92,20 @@ def _describe_metrics(name: str, cluster: Cluster) -> str:
         if total in rates and rates.get(count, 0.0) > 0
     ]
     links = [f"{k.removeprefix('net_n/')} {v:.0f}/s" for k, v in sorted(rates.items()) if k.startswith("net_n/")]
-    failing = f"PD failures {rates.get('pd_failures', 0.0):.1f}/s"
-    return f"{name} {cluster.t - store.metrics.at:.0f} s ago: {', '.join([*means, failing])}; links {', '.join(links)}"
+    failure_text = f"PD failures {rates.get('pd_failures', 0.0):.1f}/s"
+    return (
+        f"{name} {cluster.t - store.metrics.at:.0f} s ago: "
+        f"{', '.join([*means, failure_text])}; links {', '.join(links)}"
+    )
 
 
 def _describe_pd(cluster: Cluster) -> str:
-    answering = [name for name in cluster.members if _is_answering(cluster.get_port_probe(name))]
+    answering_members = [name for name in cluster.members if _is_answering(cluster.get_port_probe(name))]
     schedulers = ", ".join(cluster.schedulers) or "none known"
-    return f"PD leader {cluster.leader or 'none'}; answering {', '.join(sorted(answering))}; schedulers {schedulers}"
+    return (
+        f"PD leader {cluster.leader or 'none'}; "
+        f"answering {', '.join(sorted(answering_members))}; schedulers {schedulers}"
+    )
 
 
 def _is_answering(seen: Probe) -> bool:

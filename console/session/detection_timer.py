@@ -56,8 +56,8 @@ class DetectionTiming:
     ) -> Mapping[str, Injection]:
         """Return the live injections by the incident that each has caused. A secret one is left out."""
         live = (i for i in self._list_started(injections) if i.state.live and not i.is_hidden)
-        found = ((self._find_effect(i, diagnosed), i) for i in live)
-        return {j.incident.id: i for j, i in found if j is not None}
+        effects = ((self._find_effect(i, diagnosed), i) for i in live)
+        return {j.incident.id: i for j, i in effects if j is not None}
 
     def update(
         self,
@@ -68,30 +68,32 @@ class DetectionTiming:
     ) -> None:
         """Update the timers. One that has stopped keeps its figures once there is a newer one."""
         started = self._list_started(injections)
-        known = {timer.injection or timer.incident: timer for timer in self.timers}
-        final = {key: timer for key, timer in known.items() if not timer.running and timer is not self.timer}
-        reopened = {each.incident.id for each in diagnosed if each.incident.ended is None}
-        final = {key: timer for key, timer in final.items() if key not in reopened}
+        known_timers = {timer.injection or timer.incident: timer for timer in self.timers}
+        final = {key: timer for key, timer in known_timers.items() if not timer.running and timer is not self.timer}
+        reopened_ids = {each.incident.id for each in diagnosed if each.incident.ended is None}
+        final = {key: timer for key, timer in final.items() if key not in reopened_ids}
         timers = dict(final)
         for request in group_by_request(self._list_dated(injections)):
             injection = min(request, key=lambda i: math.inf if i.called is None else i.called)
             if injection.called is not None and injection.id not in final:
                 zero = injection.called
-                timer = known.get(injection.id) or Timer("", zero, before=not zero, injection=injection.id)
+                timer = known_timers.get(injection.id) or Timer("", zero, before=not zero, injection=injection.id)
                 timers[injection.id] = self._follow_request(timer, injection, request, diagnosed)
-        explained = {timer.incident for timer in timers.values()}
+        explained_ids = {timer.incident for timer in timers.values()}
         for each in diagnosed:
             incident = each.incident
-            is_explained = incident.id in explained or _is_aftermath(incident) or self._may_be_effect(incident, started)
+            is_explained = (
+                incident.id in explained_ids or _is_aftermath(incident) or self._may_be_effect(incident, started)
+            )
             # A violation is no failure of a server: the check that found it reports it.
             if incident.sure and not is_explained and incident.component != CHECKED_COMPONENT:
-                timer = known.get(incident.id) or Timer("", incident.began, before=incident.opened <= STARTUP_S)
+                timer = known_timers.get(incident.id) or Timer("", incident.began, before=incident.opened <= STARTUP_S)
                 timers[incident.id] = _follow_incident(
                     replace(timer, title=UNANNOUNCED_PREFIX + incident.component), each
                 )
         for key in timers.keys() - final.keys():
             timer = _add_diagnosis(timers[key], diagnosis, cluster.t)
-            timer = _add_client_lane(timer, known.get(key), cluster)
+            timer = _add_client_lane(timer, known_timers.get(key), cluster)
             timers[key] = _add_outcome(timer, cluster)
         elsewhere = {each.incident.id for each in diagnosed if each.is_felt_elsewhere}
         faults = [timer for timer in timers.values() if timer.injection]
@@ -138,18 +140,24 @@ class DetectionTiming:
         return replace(timer, running=timer.running or is_in_force)
 
     def _find_effect(self, injection: Injection, diagnosed: Sequence[DiagnosedIncident]) -> DiagnosedIncident | None:
-        found = find_diagnosed_incident(injection, injection.called or 0.0, diagnosed)
-        if found is None or found.incident.began > self._removed_at.get(injection.id, math.inf):
+        diagnosed_incident = find_diagnosed_incident(injection, injection.called or 0.0, diagnosed)
+        if diagnosed_incident is None or diagnosed_incident.incident.began > self._removed_at.get(
+            injection.id, math.inf
+        ):
             return None
-        return None if _has_other_cause(found, injection) else found
+        return None if _has_other_cause(diagnosed_incident, injection) else diagnosed_incident
 
     def _may_be_effect(self, incident: Incident, started: Sequence[Injection]) -> bool:
         """Return whether an incident began under a fault, unless a fact places it at another component."""
         for injection in started:
             zero = injection.called or 0.0
             end = self._removed_at.get(injection.id, math.inf if injection.state.live else zero)
-            affected = list_affected_components(injection)
-            is_elsewhere = bool(incident.facts) and affected is not None and affected.isdisjoint(incident.components)
+            affected_components = list_affected_components(injection)
+            is_elsewhere = (
+                bool(incident.facts)
+                and affected_components is not None
+                and affected_components.isdisjoint(incident.components)
+            )
             if zero - ONSET_TOLERANCE_S <= incident.began <= end + CLOCK_TOLERANCE_S and not is_elsewhere:
                 return True
         return False
@@ -194,14 +202,14 @@ def _follow_incident(timer: Timer, diagnosed: DiagnosedIncident | None, kind: st
     incident = diagnosed.incident
     # A first detection after the revert shows the revert, and one before the injection shows another fault.
     period = timer.zero - CLOCK_TOLERANCE_S, math.inf if timer.reverted is None else timer.reverted
-    seen = incident.find_detection_times(*period)
+    detection_times = incident.find_detection_times(*period)
     notice = incident.find_pd_notice(*period)
     earliest = max(timer.zero, incident.opened)  # a sign is no detection before it has led to an incident
     return replace(
         timer,
         incident=incident.id,
         is_unnamed=incident.flicker or not _is_named(diagnosed, kind),
-        lanes=tuple((v.value, max(seen[v], earliest) if v in seen else None) for v in Vantage),
+        lanes=tuple((v.value, max(detection_times[v], earliest) if v in detection_times else None) for v in Vantage),
         pd_noticed=None if notice is None else max(notice, earliest),
         recovered=incident.ended,
         running=incident.ended is None,

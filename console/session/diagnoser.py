@@ -126,8 +126,8 @@ class Diagnoser:
         """Give the answer of the rules, which is there at once."""
         run = self._start_run(diagnosed.incident.id, RULES_AUTHOR, note)
         diagnosis = diagnosed.diagnosis
-        done = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
-        self._set_run(replace(done, status=DiagnosisStatus.DONE))
+        finished_run = replace(run, diagnosis=diagnosis, text=diagnosis.narrative, finished=run.started)
+        self._set_run(replace(finished_run, status=DiagnosisStatus.DONE))
 
     def answer_by_model(self, incident: str, name: str, chunks: AsyncIterator[Chunk], note: str = "") -> None:
         """Start an answer of a model."""
@@ -218,8 +218,8 @@ class Diagnoser:
         elif isinstance(chunk, DiagnosisAnswer):
             note = "; ".join(n for n in (run.note, chunk.note) if n)
             first = run.first_text if run.first_text is not None else now
-            done = replace(run, diagnosis=chunk.diagnosis, note=note, first_text=first, finished=now)
-            self._set_run(replace(done, status=DiagnosisStatus.DONE))
+            finished_run = replace(run, diagnosis=chunk.diagnosis, note=note, first_text=first, finished=now)
+            self._set_run(replace(finished_run, status=DiagnosisStatus.DONE))
 
     def _end_run(self, status: DiagnosisStatus, error: str) -> None:
         if self._run is not None and self._run.status is DiagnosisStatus.STREAMING:
@@ -246,10 +246,10 @@ def save_prompt(folder: Path, incident: str, request: dict[str, object], bundle:
 
 def read_last_prompt(home: Path) -> object:
     """Return the newest saved request to the model. Raises ValueError if there is none or it is damaged, OSError."""
-    saved = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
-    if not saved:
+    saved_prompts = [p for p in (home / PROMPTS_FOLDER).glob("*/prompt-*.json") if not p.stem.endswith("-looks")]
+    if not saved_prompts:
         raise ValueError(f"no request to a model is saved in {home / PROMPTS_FOLDER}; the rules send none")
-    path = max(saved, key=lambda p: p.stat().st_mtime)
+    path = max(saved_prompts, key=lambda p: p.stat().st_mtime)
     try:
         return json_text.decode_json(text_file.read_file(path, caps.EXPERIMENT_FILE), caps.EXPERIMENT_FILE)
     except ValueError as error:

@@ -82,13 +82,17 @@ class DiagnosisPolicy:
         if self._model.settings.is_available and all(j.incident.ended is not None for j in recent):
             self._calm.add_sample(self._pipeline.cluster)
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
-        settled = [j for j in recent if now - j.incident.opened >= SETTLE_S and can_displace(j, shown)]
-        new = [j for j in settled if j.incident.id not in self._answered]
+        shown_incident = next(
+            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
+        )
+        settled_incidents = [
+            j for j in recent if now - j.incident.opened >= SETTLE_S and can_displace(j, shown_incident)
+        ]
+        new = [j for j in settled_incidents if j.incident.id not in self._answered]
         if self._auto == "off" or (self._is_model_answering() and not any(map(self._is_more_urgent, new))):
             return []
         self._answered |= {j.incident.id for j in new}
-        worst = max(reversed(settled), key=rank_incident, default=None)
+        worst = max(reversed(settled_incidents), key=rank_incident, default=None)
         if worst is not None and (worst in new or self._is_more_urgent(worst)):
             first = worst in new
             if first and self._auto == "model" and self._model.settings.is_available:
@@ -103,9 +107,11 @@ class DiagnosisPolicy:
         An answer that the operator requested also stays until then.
         """
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
-        is_over = shown is None or shown.incident.cause_ended is not None
-        return is_over and worst is not shown and worst.incident.cause_ended is None
+        shown_incident = next(
+            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
+        )
+        is_over = shown_incident is None or shown_incident.incident.cause_ended is not None
+        return is_over and worst is not shown_incident and worst.incident.cause_ended is None
 
     def _is_model_answering(self) -> bool:
         """Return whether a model's answer is being written: only a new and more urgent incident interrupts it."""
@@ -119,19 +125,19 @@ class DiagnosisPolicy:
         """
         if not self._pipeline.diagnosed:
             return "nothing to diagnose: no incident has been detected"
-        diagnosed = next((j for j in self._pipeline.diagnosed if j.incident.id == incident), None)
-        if diagnosed is None:
+        diagnosed_incident = next((j for j in self._pipeline.diagnosed if j.incident.id == incident), None)
+        if diagnosed_incident is None:
             if incident:
-                known = ", ".join(j.incident.id for j in self._pipeline.diagnosed[-8:])
-                return f"there is no incident {clean_line(incident, 40)} (there are: {known})"
+                known_ids = ", ".join(j.incident.id for j in self._pipeline.diagnosed[-8:])
+                return f"there is no incident {clean_line(incident, 40)} (there are: {known_ids})"
             open_incidents = [j for j in self._pipeline.diagnosed if j.incident.ended is None]
-            diagnosed = (open_incidents or list(self._pipeline.diagnosed))[-1]
-        self._answered.add(diagnosed.incident.id)
+            diagnosed_incident = (open_incidents or list(self._pipeline.diagnosed))[-1]
+        self._answered.add(diagnosed_incident.incident.id)
         if self._model.settings.is_available:
-            self._ask_model(diagnosed)
-            return f"asking {self._model.settings.model} about {diagnosed.incident.component}"
-        self._diagnoser.answer_by_rules(diagnosed, f"the rules answer: {NO_MODEL_REASON}")
-        return f"the rules answer about {diagnosed.incident.component} (no model is set)"
+            self._ask_model(diagnosed_incident)
+            return f"asking {self._model.settings.model} about {diagnosed_incident.incident.component}"
+        self._diagnoser.answer_by_rules(diagnosed_incident, f"the rules answer: {NO_MODEL_REASON}")
+        return f"the rules answer about {diagnosed_incident.incident.component} (no model is set)"
 
     def find_ambiguity(self) -> tuple[str, Ambiguity] | None:
         """Return the contradiction about the incident that is shown, else the newest, with the incident's id: rules
@@ -139,10 +145,12 @@ class DiagnosisPolicy:
         if not self._pipeline.diagnosed:
             return None
         run = self._diagnoser.run
-        shown = next((j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None)
-        rules = shown or self._pipeline.diagnosed[-1]
+        shown_incident = next(
+            (j for j in self._pipeline.diagnosed if run is not None and j.incident.id == run.incident), None
+        )
+        rules = shown_incident or self._pipeline.diagnosed[-1]
         ambiguity = rules.diagnosis.ambiguity
-        if run is not None and run.author != RULES_AUTHOR and shown is not None and run.diagnosis is not None:
+        if run is not None and run.author != RULES_AUTHOR and shown_incident is not None and run.diagnosis is not None:
             ambiguity = compare_diagnoses(rules.diagnosis, run.diagnosis) or ambiguity
         return None if ambiguity is None else (rules.incident.id, ambiguity)
 

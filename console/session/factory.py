@@ -84,15 +84,17 @@ async def open_on_lab(
     # A command that only looks, or injects and leaves, writes no record and no tickets: the open console has both.
     keeps_history = options.record and not policy.detached
     recording = None
-    unrecorded = ""
+    unrecorded_reason = ""
     if options.brief:
         with contextlib.suppress(StorageError):  # the session itself reports a database that cannot be read
             keeps_history = not await has_living_holder(db, lab.id, CONSOLE_LEASE)
     elif keeps_history:
         with contextlib.suppress(StorageError, OSError):  # the session itself reports a folder that cannot be written
-            needed = await list_needed_records(db)
-            await asyncio.to_thread(remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed)
-        recording, unrecorded = _start_recording(options, mode, lab.project, clock)
+            needed_records = await list_needed_records(db)
+            await asyncio.to_thread(
+                remove_old_records, options.home / RECORD_FOLDER, options.settings.record, needed_records
+            )
+        recording, unrecorded_reason = _start_recording(options, mode, lab.project, clock)
     resources = SessionResources(
         mode=mode,
         project=lab.project,
@@ -103,7 +105,7 @@ async def open_on_lab(
         actor=actor,
         supervisor=supervisor,
         recording=recording,
-        no_record_reason=unrecorded,
+        no_record_reason=unrecorded_reason,
         db=db,
         embedded=lab.is_embedded,
         keeps_history=keeps_history,

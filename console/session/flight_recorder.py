@@ -82,9 +82,11 @@ def compress_part(part: Path) -> int | None:
 
     Returns a descriptor that holds the lock of the new file; None if the part stays as it is, as on a full disk.
     """
-    unfinished = part.with_name(f".{part.name}.part")  # left by a process that ended here, and used again by the next
+    unfinished_path = part.with_name(
+        f".{part.name}.part"
+    )  # left by a process that ended here, and used again by the next
     try:
-        descriptor = os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(unfinished_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError:
         return None
     try:
@@ -98,13 +100,13 @@ def compress_part(part: Path) -> int | None:
             with gzip.GzipFile(part.name, "wb", COMPRESSION_LEVEL, raw) as packed:
                 shutil.copyfileobj(plain, packed)
         os.fsync(descriptor)
-        shutil.copystat(part, unfinished)  # its age decides when it is removed
-        unfinished.rename(part.with_name(part.name + PACKED_SUFFIX))
+        shutil.copystat(part, unfinished_path)  # its age decides when it is removed
+        unfinished_path.rename(part.with_name(part.name + PACKED_SUFFIX))
         part.unlink()
     except OSError as error:
         LOG.info("%s stays uncompressed: %s", part, error)
         with contextlib.suppress(OSError):
-            unfinished.unlink()
+            unfinished_path.unlink()
         os.close(descriptor)
         return None
     return descriptor
@@ -112,8 +114,8 @@ def compress_part(part: Path) -> int | None:
 
 def _measure(parts: list[Path]) -> tuple[int, float]:
     """Return the size of a record in bytes and the time of its last change; a part may vanish meanwhile."""
-    found = [p.stat() for p in parts if p.exists()]
-    return sum(s.st_size for s in found), max((s.st_mtime for s in found), default=0.0)
+    file_stats = [p.stat() for p in parts if p.exists()]
+    return sum(s.st_size for s in file_stats), max((s.st_mtime for s in file_stats), default=0.0)
 
 
 class Recording:

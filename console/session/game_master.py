@@ -71,13 +71,13 @@ class GameMaster:
         """
         self._known_ids = frozenset(earlier_ids)
         earlier_secrets = set(self._secret_ids)
-        done: tuple[Injection, ...] | Refusal = Refusal("UNAVAILABLE", "no fault was tried")
+        result: tuple[Injection, ...] | Refusal = Refusal("UNAVAILABLE", "no fault was tried")
         try:
-            done = await self._try_faults(request, faults, inject)
+            result = await self._try_faults(request, faults, inject)
         finally:
             self._known_ids = None
-            self._secret_ids = earlier_secrets | (set() if isinstance(done, Refusal) else {i.id for i in done})
-        return done
+            self._secret_ids = earlier_secrets | (set() if isinstance(result, Refusal) else {i.id for i in result})
+        return result
 
     async def _try_faults(
         self,
@@ -92,11 +92,11 @@ class GameMaster:
         for fault in self._rng.sample(playable, min(MAX_TRIES, len(playable))):
             duration = request.duration_s if request.duration_s is not None else GAME_MASTER_SPEC.default_duration_s
             selector = _choose_selector(fault) if request.selector == RANDOM_SELECTOR else request.selector
-            done = await inject(replace(request, kind=fault.kind, selector=selector, params={}, duration_s=duration))
-            if not isinstance(done, Refusal):
-                return done
-            refusal = done
-            if done.code not in ("NO_TARGET", "WRONG_TARGET", "NOT_HERE", "UNAVAILABLE", "QUORUM", "NOT_APPLIED"):
+            result = await inject(replace(request, kind=fault.kind, selector=selector, params={}, duration_s=duration))
+            if not isinstance(result, Refusal):
+                return result
+            refusal = result
+            if result.code not in ("NO_TARGET", "WRONG_TARGET", "NOT_HERE", "UNAVAILABLE", "QUORUM", "NOT_APPLIED"):
                 break
         return refusal
 
@@ -122,8 +122,8 @@ class GameMaster:
 
 def hide_injection(injection: Injection) -> Injection:
     """Return an injection without its kind, targets and details."""
-    masked = tuple(Target(HIDDEN_NAME, "", HIDDEN_NAME, "") for _ in injection.targets)
-    return replace(injection, kind=HIDDEN_NAME, targets=masked, params={}, undo={}, note="", verified=())
+    masked_targets = tuple(Target(HIDDEN_NAME, "", HIDDEN_NAME, "") for _ in injection.targets)
+    return replace(injection, kind=HIDDEN_NAME, targets=masked_targets, params={}, undo={}, note="", verified=())
 
 
 def _is_playable(entry: FaultEntry) -> bool:

@@ -63,7 +63,7 @@ def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
         f"{name} {n.get('IPAddress') or '-'} ({', '.join(map(str, read_list(n.get('Aliases')))) or 'no alias'})"
         for name, n in instance.networks.items()
     )
-    shown = (
+    shown_rows = (
         ("container", instance.name),
         ("id", instance.id[:12]),
         ("image", instance.image),
@@ -78,13 +78,13 @@ def build_rows(instance: InstanceFacts) -> tuple[tuple[str, str], ...]:
             ", ".join(f"{k}={v}" for k, v in instance.labels.items() if k.startswith("chaos-console") and v) or "none",
         ),
     )
-    return tuple((k, clean_line(v, 400)) for k, v in shown)
+    return tuple((k, clean_line(v, 400)) for k, v in shown_rows)
 
 
 def format_inspection(inspected: Mapping[str, Any]) -> str:
     """Return the whole answer as indented JSON, without the environment, which often holds secrets."""
-    kept = _drop_environment(clean_structure(dict(inspected)))
-    return msgspec.json.format(msgspec.json.encode(kept, enc_hook=str)).decode()
+    inspection = _drop_environment(clean_structure(dict(inspected)))
+    return msgspec.json.format(msgspec.json.encode(inspection, enc_hook=str)).decode()
 
 
 def _drop_environment(value: Any) -> Any:
@@ -111,13 +111,13 @@ class ComponentInspector:
             return {}
         reader = self._instances
         ids = {name: c.id for name, c in self._pipeline.cluster.instances.items() if c.id}
-        listed = list(ids)[:MAX_LOGS]
+        listed_ids = list(ids)[:MAX_LOGS]
         logs = await asyncio.gather(
-            *(reader.read_log_tail(ids[name], LOG_LINES) for name in listed), return_exceptions=True
+            *(reader.read_log_tail(ids[name], LOG_LINES) for name in listed_ids), return_exceptions=True
         )
         return {
             name: clean_lines(log.splitlines()[-LOG_LINES:], 500)
-            for name, log in zip(listed, logs, strict=True)
+            for name, log in zip(listed_ids, logs, strict=True)
             if isinstance(log, str)
         }
 

@@ -51,18 +51,18 @@ async def find_wanted_lab(options: Options) -> Lab:
     if not address and not project and (scratch := find_running_record()) is not None:
         address = scratch.address
         project = scratch.name
-    wanted = LabSelector(address, project, options.cluster, options.sim is False, options.settings)
+    selector = LabSelector(address, project, options.cluster, options.sim is False, options.settings)
     platform = choose_platform(address)
     try:
-        lab: Lab = await platform.find_lab(wanted)
+        lab: Lab = await platform.find_lab(selector)
     except OpenError as error:
         if address or project:
             raise
         nearby = [await asyncio.to_thread(load_traits(name).describe_nearby) for name in list_platform_names()]
-        why = "; ".join(filter(None, (*nearby, str(error))))
+        reason = "; ".join(filter(None, (*nearby, str(error))))
         if isinstance(error, NoClusterError):
-            raise NothingNamedError(why) from error
-        raise OpenError(why, error.code) from error
+            raise NothingNamedError(reason) from error
+        raise OpenError(reason, error.code) from error
     except PlatformError as error:
         raise OpenError(str(error)) from error
     except TlsError as error:

@@ -76,20 +76,22 @@ class LabSupervisor:
         lab = self._actor.lab.id
         owner = self._actor.policy.owner
         try:
-            other = await acquire_lease(self._db, lab, CONSOLE_LEASE, owner, LEASE_S)
+            other_holder = await acquire_lease(self._db, lab, CONSOLE_LEASE, owner, LEASE_S)
         except StorageError as error:
             self._write_error = str(error)
-            other = await find_holder(self._db, lab, CONSOLE_LEASE)
-            other = other if other is not None and other.running else None
-        self._has_lease = other is None
+            other_holder = await find_holder(self._db, lab, CONSOLE_LEASE)
+            other_holder = other_holder if other_holder is not None and other_holder.running else None
+        self._has_lease = other_holder is None
         self._actor.renew_lease = self._renew_before_injection if self._has_lease else None
-        return "" if other is None else _describe_holder(other)
+        return "" if other_holder is None else _describe_holder(other_holder)
 
     async def _renew_before_injection(self) -> None:
         """Renew the lease. Raises StorageError, also if another console has taken it over."""
-        other = await acquire_lease(self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S)
-        if other is not None:
-            raise StorageError(_describe_holder(other))
+        other_holder = await acquire_lease(
+            self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S
+        )
+        if other_holder is not None:
+            raise StorageError(_describe_holder(other_holder))
 
     async def revert_leftovers(self, session: SupervisedSession) -> None:
         """Revert the injections that the journal still has from consoles that no longer run."""
@@ -100,12 +102,12 @@ class LabSupervisor:
             text = f"{damage}; check the cluster, then arm: until then nothing is injected"
             session.emit(Noted(session.now(), "console", text, "bad"))
         await self._actor.refresh()
-        left = [i for i in self._actor.live if i.owner not in (self._actor.policy.owner, DETACHED_OWNER)]
-        if not left or not self._has_lease:
+        leftovers = [i for i in self._actor.live if i.owner not in (self._actor.policy.owner, DETACHED_OWNER)]
+        if not leftovers or not self._has_lease:
             return
-        text = f"reverting {pluralize(len(left), 'injection')} of an earlier console"
+        text = f"reverting {pluralize(len(leftovers), 'injection')} of an earlier console"
         session.emit(Noted(session.now(), "console", text, "warn"))
-        for result in await self._actor.revert_injections([i.id for i in left], "its console is gone"):
+        for result in await self._actor.revert_injections([i.id for i in leftovers], "its console is gone"):
             session.emit(Reverted(session.now(), result))
         try:
             await self._actor.ensure_leftovers_watched()
@@ -186,16 +188,18 @@ class LabSupervisor:
         self._write_error = ""
         try:
             await self._db.attach()
-            other = await acquire_lease(self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S)
+            other_holder = await acquire_lease(
+                self._db, self._actor.lab.id, CONSOLE_LEASE, self._actor.policy.owner, LEASE_S
+            )
         except StorageError as error:
             self._write_error = str(error)
             raise
         if before:
             session.emit(Noted(session.now(), "console", "the journal can be written again", "good"))
-        if other is not None:
+        if other_holder is not None:
             self._has_lease = False
-            self._actor.policy.read_only = _describe_holder(other)
-            text = f"the lab was taken over by {other.name} ({describe_process(other.pid)})"
+            self._actor.policy.read_only = _describe_holder(other_holder)
+            text = f"the lab was taken over by {other_holder.name} ({describe_process(other_holder.pid)})"
             session.emit(Noted(session.now(), "console", text, "bad"))
 
     async def release_lease(self) -> None:

@@ -179,13 +179,13 @@ class Session:
         pipeline = self.resources.pipeline
         earlier_events = self.timeline.events
         earlier_incidents = pipeline.detection.incidents
-        changed = pipeline.feed(obs)
+        has_changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
             self.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
         self.timeline.observe(obs, pipeline.cluster, pipeline.detection.incidents)
-        if changed:
+        if has_changed:
             self._report_incidents()
-        if changed or obs.kind == "tick":
+        if has_changed or obs.kind == "tick":
             self._follow_incidents()
         has_news = pipeline.detection.incidents is not earlier_incidents or self.timeline.events is not earlier_events
         self.changes.note_change(news=has_news or obs.kind == REGION_LIST_KIND)
@@ -336,8 +336,8 @@ class Session:
 
     def _has_begun(self, cluster: Cluster) -> bool:
         """Return whether there is anything to evaluate: before that, the state of the cluster is unknown."""
-        seen = bool(cluster.stores or cluster.members or cluster.instances)
-        return seen or cluster.t > MAX_START_S
+        has_components = bool(cluster.stores or cluster.members or cluster.instances)
+        return has_components or cluster.t > MAX_START_S
 
     async def inspect_component(self, component: str) -> ComponentDetails:
         """Return the engine's description and the end of the log of one component, cleaned and redacted."""

@@ -96,19 +96,19 @@ class AuditReader:
         """Return one line on whether the log is intact, and whether it is."""
         if self._db is None:
             return "", True
-        found = await audit.verify(self._db)
-        if found.fault is not None:
-            return f"BROKEN: {clean_line(found.fault, 300)}", False
-        return f"{pluralize(found.rows, 'row')}, verified: none changed or removed", True
+        verification = await audit.verify(self._db)
+        if verification.fault is not None:
+            return f"BROKEN: {clean_line(verification.fault, 300)}", False
+        return f"{pluralize(verification.rows, 'row')}, verified: none changed or removed", True
 
 
 def _describe_row(action: str, data: Mapping[str, Any]) -> str:
     """Return what happened, as in `injected kill on tikv1`; for other rows their fields, as in `job weekly`."""
-    shown = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items()}
+    shown_fields = {k: ", ".join(map(str, v)) if isinstance(v, list) else v for k, v in data.items()}
     with contextlib.suppress(KeyError):
-        return _SENTENCE_BY_ACTION[action].format_map(shown)
-    shown = {k: v for k, v in shown.items() if k not in _UNLISTED_FIELDS}
-    return " · ".join(f"{k} {v}" for k, v in shown.items() if v not in ("", None) and not isinstance(v, dict))
+        return _SENTENCE_BY_ACTION[action].format_map(shown_fields)
+    shown_fields = {k: v for k, v in shown_fields.items() if k not in _UNLISTED_FIELDS}
+    return " · ".join(f"{k} {v}" for k, v in shown_fields.items() if v not in ("", None) and not isinstance(v, dict))
 
 
 class KpiReader:

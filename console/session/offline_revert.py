@@ -101,9 +101,9 @@ async def revert_faults_of(project: str, reason: str) -> list[str]:
 
     Raises StorageError.
     """
-    done = await revert_labs(None, project=project, disarm=False, reason=reason)
-    results = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in done.results]
-    return [*results, *done.failed, *done.unreachable, *done.write_errors]
+    result = await revert_labs(None, project=project, disarm=False, reason=reason)
+    results = [f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in result.results]
+    return [*results, *result.failed, *result.unreachable, *result.write_errors]
 
 
 async def list_damage_warnings(db: Database) -> list[str]:
@@ -186,7 +186,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
     If the journal was damaged, also report unusual state without a mark. All injections are reverted by now, so nothing
     waits.
     """
-    damaged = bool(await list_unacknowledged_damages(db))
+    has_damages = bool(await list_unacknowledged_damages(db))
     for known in await list_labs(db):
         if known.id.startswith(EMBEDDED_PREFIX) or not _is_of(known.project, project):
             continue
@@ -200,7 +200,7 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
                 messages = describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets))
                 for sentence, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
                     (reverts.failed if failed else reverts.swept).append(f"{known.project}: {sentence}")
-                if damaged:
+                if has_damages:
                     reverts.damages += [f"{known.project}: {text}" for text in await platform.find_drift(lab)]
         except (PlatformError, TlsError) as error:
             reverts.unchecked.append(f"{known.project}: {error}")
@@ -211,35 +211,35 @@ async def close_removed_lab(project: str, *, with_data: bool) -> list[Injection]
 
     Returns those that remain, in PD's data. Raises StorageError, PlatformError.
     """
-    left: list[Injection] = []
+    leftovers: list[Injection] = []
     async with open_database(get_state_dir(), repair=True) as db:
         for known in await list_labs_with_live(db):
             if _is_of(known.project, project) and not await is_ended_simulation(db, known):
                 journal = Journal(db, known.id)
                 async with _open_lab(db, known, Settings()) as lab:
                     await revert_procedure.close_removed(lab, journal, await journal.list_live(), with_data=with_data)
-                left += await journal.list_live()
+                leftovers += await journal.list_live()
         if with_data:
             for known in await list_labs(db):
                 if _is_of(known.project, project):
                     await forget_keys(db, known.id)
-    return left
+    return leftovers
 
 
 async def _ensure_leftovers_watched(db: Database, lab: KnownLab, journal: Journal, reverts: RevertReport) -> None:
     """Let the watchdog watch faults that may still take effect; without a watchdog, tell the operator to do it."""
-    left = [i for i in await journal.list_live() if i.state in (InjectionState.WATCHED, InjectionState.REVERTING)]
-    if not left:
+    leftovers = [i for i in await journal.list_live() if i.state in (InjectionState.WATCHED, InjectionState.REVERTING)]
+    if not leftovers:
         return
     try:
         if db.unwritable:
             raise OSError("it needs the journal")
         await ensure_watchdog_running(db, db.path, lab.engine_url, lab.project, lab.id)
     except (OSError, StorageError) as error:
-        seconds = max(revert_procedure.get_landing_seconds(i) for i in left)
-        names = ", ".join(i.component for i in left)
-        why = f"faults may still take effect on {names}, and no watchdog can run ({error})"
-        reverts.failed.append(f"{lab.project}: {why}: `chaos-console revert` again in {seconds:.0f} s")
+        seconds = max(revert_procedure.get_landing_seconds(i) for i in leftovers)
+        names = ", ".join(i.component for i in leftovers)
+        reason = f"faults may still take effect on {names}, and no watchdog can run ({error})"
+        reverts.failed.append(f"{lab.project}: {reason}: `chaos-console revert` again in {seconds:.0f} s")
 
 
 def _load_settings(reverts: RevertReport) -> Settings:
@@ -247,9 +247,9 @@ def _load_settings(reverts: RevertReport) -> Settings:
     try:
         return load_settings()
     except SettingsError as error:
-        why = f"the settings cannot be read, using the defaults: {error}"
-        if why not in reverts.write_errors:
-            reverts.write_errors.append(why)
+        reason = f"the settings cannot be read, using the defaults: {error}"
+        if reason not in reverts.write_errors:
+            reverts.write_errors.append(reason)
         return Settings()
 
 
@@ -274,8 +274,8 @@ async def find_injection(injection: str) -> Injection | None:
     """Return an injection of any lab, also one that has ended. Raises StorageError."""
     async with open_database(get_state_dir()) as db:
         for lab in await list_labs(db):
-            if (found := await Journal(db, lab.id).get(injection)) is not None:
-                return found
+            if (journalled := await Journal(db, lab.id).get(injection)) is not None:
+                return journalled
     return None
 
 
@@ -294,7 +294,7 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
     if not reason.strip():
         return Refusal("NO_REASON", "arming needs a reason; it goes to the audit log")
     async with open_database(get_state_dir(), repair=True) as db:
-        armed = [
+        messages = [
             f"acknowledged: {damage}" for damage in await acknowledge_damages(db, describe_operator(), reason.strip())
         ]
         trail = AuditTrail(db, describe_operator())
@@ -302,8 +302,8 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
             if _is_of(lab.project, project):
                 await set_disarmed(db, lab.id, False, reason.strip(), describe_operator())
                 await trail.append("arm", {"lab": lab.id, "reason": reason.strip(), "pid": os.getpid()})
-                armed.append(f"armed: {lab.project} {await _describe_location(db, lab)}")
-        return list(dict.fromkeys(armed))
+                messages.append(f"armed: {lab.project} {await _describe_location(db, lab)}")
+        return list(dict.fromkeys(messages))
 
 
 async def _describe_location(db: Database, lab: KnownLab) -> str:

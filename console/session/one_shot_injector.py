@@ -66,11 +66,11 @@ class OneShotInjector:
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         """Check, journal, inject and verify a fault."""
-        done = await self.actor.inject(request, self._read_cluster)
-        if not isinstance(done, Refusal):
-            for injection in done:
+        result = await self.actor.inject(request, self._read_cluster)
+        if not isinstance(result, Refusal):
+            for injection in result:
                 LOG.info("injected %s: %s on %s", injection.id, injection.kind, injection.component)
-        return done
+        return result
 
 
 @contextlib.asynccontextmanager

@@ -139,7 +139,7 @@ class Operations:
         """Check, journal, inject and verify a fault; return an injection per target."""
         if self.actor is None:
             return Refusal("READ_ONLY", self._resources.no_actor_reason)
-        asked = self._now()
+        asked_at = self._now()
         try:
             always = self._resources.settings.safety.abort_if
             watch = abort_conditions.start_watch(request.abort_if, self._cluster, always)
@@ -151,21 +151,21 @@ class Operations:
         if request.kind == game_master.GAME_MASTER:
             await self.check_availability()  # a session that has just begun knows no kind that works
             earlier_ids = {i.id for i in self.actor.injections}
-            done = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
+            result = await self.master.inject_secret_fault(request, self.faults, earlier_ids, self._inject_by_actor)
         else:
-            done = await self._inject_by_actor(request)
-        if isinstance(done, Refusal):
-            tried = asked if done.code == "NOT_APPLIED" else None
-            begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked)
-            attempts = [i for i in begun if i.id not in self._correlation_ids] if tried is not None else []
-            self._emit(Refused(self._now(), request.kind, request.selector, done, tried, attempts))
+            result = await self._inject_by_actor(request)
+        if isinstance(result, Refusal):
+            tried_at = asked_at if result.code == "NOT_APPLIED" else None
+            begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked_at)
+            attempts = [i for i in begun if i.id not in self._correlation_ids] if tried_at is not None else []
+            self._emit(Refused(self._now(), request.kind, request.selector, result, tried_at, attempts))
         else:
-            for injection in done:
-                self._report_injection(injection, asked)
+            for injection in result:
+                self._report_injection(injection, asked_at)
                 self._correlation_ids[injection.id] = get_correlation_id()
                 self._watches[injection.id] = watch
         self._changed()
-        return done if isinstance(done, Refusal) else tuple(self.master.mask_secret(i) for i in done)
+        return result if isinstance(result, Refusal) else tuple(self.master.mask_secret(i) for i in result)
 
     def _read_cluster(self) -> tuple[Cluster, float]:
         return self._cluster, self._now()
@@ -228,11 +228,11 @@ class Operations:
             self.progress = RevertProgress(len(live), 0, at=self._now())
             self._emit(RevertBegun(self._now(), live, reason, "operator"))
             self._changed()
-        armed = not self.actor.disarmed
+        was_armed = not self.actor.disarmed
         results = await self.actor.revert_all(
             reason, disarm=disarm, progress=self._report_result, on_undone=self._report_removal
         )
-        if disarm and armed:
+        if disarm and was_armed:
             self._emit(Noted(self._now(), "operator", f"disarmed: {reason}", "act"))
         if self.progress is not None:
             self.progress = replace(self.progress, finished=True)
@@ -311,8 +311,8 @@ class Operations:
         zero = timer.zero
         # Of several faults, the timer and the pane may each follow another one.
         if injection is not None and injection.called is not None:
-            own = find_diagnosed_incident(injection, injection.called, self._resources.pipeline.diagnosed)
-            incident, zero = (incident, zero) if own is None else (own.incident.id, injection.called)
+            own_incident = find_diagnosed_incident(injection, injection.called, self._resources.pipeline.diagnosed)
+            incident, zero = (incident, zero) if own_incident is None else (own_incident.incident.id, injection.called)
         run = self._diagnoser.find_run(incident)
         if run is not None and run.diagnosis is not None:
             self._diagnoser.set_score(incident, score_diagnosis(run.diagnosis, result, zero))
@@ -344,9 +344,12 @@ class Operations:
         except StorageError as error:
             return False, f"the journal cannot be written, so the faults are not left in the system: {error}"
         self.detached = True
-        left = ", ".join(f"{i.kind} on {i.component}" for i in self.actor.live)
+        live_text = ", ".join(f"{i.kind} on {i.component}" for i in self.actor.live)
         seconds = max(i.expires_wall for i in self.actor.live) - time.time()
-        return True, f"left in the system: {left}; reverted within {seconds:.0f} s, or now by `chaos-console revert`"
+        return (
+            True,
+            f"left in the system: {live_text}; reverted within {seconds:.0f} s, or now by `chaos-console revert`",
+        )
 
     async def toggle_load(self) -> str:
         """Start or stop the load generator; return one line of result."""

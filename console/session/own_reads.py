@@ -79,9 +79,9 @@ class ReadingSupervisor:
     def _list_up_stores(self) -> list[int]:
         """Return the ids of the stores that PD calls up, without those that are known not to run."""
         cluster = self._resources.pipeline.cluster
-        ended = {name for name, instance in cluster.instances.items() if instance.state != "running"}
-        listed = (store.pd for name, store in cluster.stores.items() if name not in ended)
-        return [pd.id for pd in listed if pd is not None and pd.state == "Up"]
+        ended_components = {name for name, instance in cluster.instances.items() if instance.state != "running"}
+        pd_stores = (store.pd for name, store in cluster.stores.items() if name not in ended_components)
+        return [pd.id for pd in pd_stores if pd is not None and pd.state == "Up"]
 
     async def _read(self) -> None:
         # gRPC takes a tenth of a second to load, for which the probes must not wait.

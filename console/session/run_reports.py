@@ -36,12 +36,12 @@ class Reports:
         from console.storage import campaigns, runs, started_runs
 
         try:
-            listed = [build_entry(r) for r in await runs.list_newest_runs(self._db, MAX_RUNS)]
-            listed += [_build_begun_entry(r) for r in await started_runs.list_unfinished_runs(self._db)]
-            listed += [_build_campaign_entry(c) for c in await campaigns.list_campaigns(self._db)]
+            entries = [build_entry(r) for r in await runs.list_newest_runs(self._db, MAX_RUNS)]
+            entries += [_build_begun_entry(r) for r in await started_runs.list_unfinished_runs(self._db)]
+            entries += [_build_campaign_entry(c) for c in await campaigns.list_campaigns(self._db)]
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        return tuple(sorted(listed, key=lambda e: -e.began_wall)[:MAX_RUNS])
+        return tuple(sorted(entries, key=lambda e: -e.began_wall)[:MAX_RUNS])
 
     async def read_report(self, run: str) -> tuple[str, ...]:
         """Return the lines of a run's or campaign's report (Markdown), cleaned; or why there is none."""
@@ -56,10 +56,10 @@ class Reports:
             return (str(error),)
         path = Path(stored_run.folder) / "report.md"
         try:
-            whole = await asyncio.to_thread(path.read_text, encoding="utf-8", errors="replace")
+            report_text = await asyncio.to_thread(path.read_text, encoding="utf-8", errors="replace")
         except OSError as error:
             return (f"the report cannot be read: {error.strerror or error}: {path}",)
-        return _clean_lines(whole)
+        return _clean_lines(report_text)
 
     async def _describe_unfinished(self, db: Database, name: str) -> tuple[str, ...]:
         """Return the report of a campaign, or of a run that has not ended or never will."""
@@ -69,14 +69,14 @@ class Reports:
         campaign = await load_campaign_record(db, name)
         if campaign is not None:
             return _clean_lines(build_report(campaign))
-        unended = await started_runs.find_begun_run(db, name)
-        if unended is None:
+        begun_run = await started_runs.find_begun_run(db, name)
+        if begun_run is None:
             return (f"no run {clean_line(name, 80)}",)
-        done = await started_runs.list_injections(db, unended)
-        listed = [f"- {i.kind} on {i.component}: {i.state.value}" for i in done] or ["- nothing"]
-        record = [f"Flight record: `{unended.place.record}`"] if unended.place.record else []
-        head = [f"# {unended.experiment}", "", f"**{unended.status}**: {unended.why}.", "", "Injected:", ""]
-        return _clean_lines("\n".join([*head, *listed, "", *record]))
+        injections = await started_runs.list_injections(db, begun_run)
+        injection_lines = [f"- {i.kind} on {i.component}: {i.state.value}" for i in injections] or ["- nothing"]
+        record = [f"Flight record: `{begun_run.place.record}`"] if begun_run.place.record else []
+        head = [f"# {begun_run.experiment}", "", f"**{begun_run.status}**: {begun_run.why}.", "", "Injected:", ""]
+        return _clean_lines("\n".join([*head, *injection_lines, "", *record]))
 
     async def compare(self, first: str, second: str, *, keeps_order: bool = False) -> Comparison:
         """Compare two sides; unless `keeps_order`, the earlier one comes first. Raises UnavailableError.
@@ -99,18 +99,18 @@ class Reports:
 
 
 async def _find_side(db: Database, names: str) -> list[runs.StoredRun]:
-    named = await _find_runs(db, names)
-    return await runs.list_series(db, named[0]) if len(named) == 1 else named
+    named_runs = await _find_runs(db, names)
+    return await runs.list_series(db, named_runs[0]) if len(named_runs) == 1 else named_runs
 
 
 async def _find_runs(db: Database, names: str) -> list[runs.StoredRun]:
-    found = {}
+    found_runs = {}
     for name in names.split(","):
         run = await runs.find_run(db, name) if name else None
         if run is None:
             raise UnavailableError(f"no run {clean_line(name, 80)}")
-        found[run.id] = run
-    return list(found.values())
+        found_runs[run.id] = run
+    return list(found_runs.values())
 
 
 def _clean_lines(text: str) -> tuple[str, ...]:
@@ -119,9 +119,9 @@ def _clean_lines(text: str) -> tuple[str, ...]:
 
 def _build_begun_entry(run: BegunRun) -> ReportEntry:
     """Build the entry of a run that has not ended, or never will."""
-    why = clean_line(run.why, 400)
+    reason = clean_line(run.why, 400)
     return ReportEntry(
-        run.id, clean_line(run.experiment, 200), run.status, "", why, run.place.mode, run.began_wall, 0.0
+        run.id, clean_line(run.experiment, 200), run.status, "", reason, run.place.mode, run.began_wall, 0.0
     )
 
 

@@ -89,23 +89,23 @@ async def remove_lab(name: str) -> list[str]:
         # A rule of the firewall or a limit would outlive the servers.
         lines = await revert_faults_of(name, "the lab is removed")
     finally:
-        kept = await lifecycle.destroy_lab(name)
+        kept_notes = await lifecycle.destroy_lab(name)
     await close_removed_lab(name, with_data=True)
     await _audit("scratch-down", name)
-    return [*lines, *kept]
+    return [*lines, *kept_notes]
 
 
 async def remove_abandoned_labs() -> list[str]:
     """Remove the temporary labs that have outlived both their console and its remover, and return their names."""
-    removed = []
+    removed_labs = []
     for record in list_records():
         if not record.is_temporary:
             continue
         with contextlib.suppress(FileNotFoundError), open(record.folder / OWNER_FILE, "rb") as owner:  # noqa: ASYNC230
             if try_lock(owner.fileno()):
                 await remove_lab(record.name)
-                removed.append(record.name)
-    return removed
+                removed_labs.append(record.name)
+    return removed_labs
 
 
 async def _audit(action: str, name: str, **details: object) -> None:

@@ -63,9 +63,9 @@ class ServiceChecks:
 
     async def check_all(self) -> tuple[ServiceStatus, ...]:
         """Return the state of every service, in a fixed order."""
-        asked = await asyncio.to_thread(self._list_services)
-        found = await asyncio.gather(*(asyncio.to_thread(_check_service, a) for a in asked))
-        return await asyncio.to_thread(self._add_times, found)
+        services = await asyncio.to_thread(self._list_services)
+        statuses = await asyncio.gather(*(asyncio.to_thread(_check_service, a) for a in services))
+        return await asyncio.to_thread(self._add_times, statuses)
 
     def _list_services(self) -> list[_CheckedService]:
         s = self._settings
@@ -102,13 +102,13 @@ class ServiceChecks:
 
     def _resolve_routes(self) -> list[str]:
         """Return the targets of the alert routes, without those whose secret is missing."""
-        found = []
+        routes = []
         for route in self._settings.alerts:
             try:
-                found.append(resolve_secret(route.to, self._environ))
+                routes.append(resolve_secret(route.to, self._environ))
             except MissingSecretError:
                 continue
-        return found
+        return routes
 
     def _add_times(self, found: Sequence[ServiceStatus]) -> tuple[ServiceStatus, ...]:
         path = self._home / STATE_FILE
@@ -119,16 +119,18 @@ class ServiceChecks:
             )
         except (OSError, ValueError):
             before = {}
-        dated = []
+        dated_statuses = []
         for service in found:
             old = read_mapping(before.get(service.name))
             since = old.get("since") if old.get("standing") == service.standing.value else now
             since = since if isinstance(since, (int, float)) else now
-            configured = service.standing is not ServiceState.ABSENT
-            dated.append(replace(service, since_wall=since, for_s=max(0.0, now - since)) if configured else service)
-        held = {s.name: {"standing": s.standing.value, "since": s.since_wall} for s in dated}
-        _write_state(path, json.dumps(held))
-        return tuple(dated)
+            is_configured = service.standing is not ServiceState.ABSENT
+            dated_statuses.append(
+                replace(service, since_wall=since, for_s=max(0.0, now - since)) if is_configured else service
+            )
+        stored_states = {s.name: {"standing": s.standing.value, "since": s.since_wall} for s in dated_statuses}
+        _write_state(path, json.dumps(stored_states))
+        return tuple(dated_statuses)
 
 
 def _write_state(path: Path, text: str) -> None:
@@ -149,9 +151,9 @@ def _find_mail_server(route: str) -> str:
     """Return the mail server of a route, as apprise would choose it."""
     import apprise
 
-    found = apprise.Apprise.instantiate(route, suppress_exceptions=True)
-    host = getattr(found, "smtp_host", "")
-    port = getattr(found, "port", None)
+    service = apprise.Apprise.instantiate(route, suppress_exceptions=True)
+    host = getattr(service, "smtp_host", "")
+    port = getattr(service, "port", None)
     return f"smtp://{host}:{port or 25}" if host else ""
 
 
@@ -161,13 +163,13 @@ def _check_service(asked: _CheckedService) -> ServiceStatus:
     problem = (
         _check_smtp(asked.address) if asked.address.startswith("smtp:") else _check_http(asked.address, asked.guessed)
     )
-    where = clean_line(urlsplit(asked.address).netloc.rpartition("@")[2], 80)
+    host = clean_line(urlsplit(asked.address).netloc.rpartition("@")[2], 80)
     if problem and asked.guessed:
         return _build_absent_status(asked.name)
     return ServiceStatus(
         asked.name,
         ServiceState.DOWN if problem else ServiceState.UP,
-        detail=f"{where}: {problem}" if problem else where,
+        detail=f"{host}: {problem}" if problem else host,
     )
 
 
@@ -190,9 +192,9 @@ def _check_http(url: str, strict: bool) -> str:
 
 
 def _check_smtp(address: str) -> str:
-    where = urlsplit(address)
+    url_parts = urlsplit(address)
     try:
-        with socket.create_connection((where.hostname or "", where.port or 25), DEADLINE_S):
+        with socket.create_connection((url_parts.hostname or "", url_parts.port or 25), DEADLINE_S):
             return ""
     except OSError as error:
         return clean_line(error.strerror or type(error).__name__, 120)

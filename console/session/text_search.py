@@ -47,12 +47,12 @@ def _iterate_texts() -> Iterator[tuple[tuple[FoundIn, str], tuple[str, str]]]:
 def search_manual(question: str) -> list[SearchResult]:
     """Return the texts in which every word of the question begins some word."""
     question_words = [w.lower() for w in split_words(question)]
-    found = []
+    results = []
     for (where, name), (title, text) in load_texts().items():
         text_words = [w.lower() for w in split_words(f"{name} {title} {text}")]
         if question_words and all(any(t.startswith(w) for t in text_words) for w in question_words):
-            found.append(SearchResult(where, name, title, _cut_snippet(text, question_words[0])))
-    return found
+            results.append(SearchResult(where, name, title, _cut_snippet(text, question_words[0])))
+    return results
 
 
 def _cut_snippet(text: str, word: str) -> str:
@@ -89,16 +89,16 @@ class TextSearch:
     async def find(self, question: str, *, logs: bool = False) -> tuple[SearchResult, ...]:
         """Return the results in stored data, then those in the console's texts. Raises UnavailableError."""
         try:
-            kept = await search_texts(self._db, question) if self._db is not None else []
+            stored_results = await search_texts(self._db, question) if self._db is not None else []
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        if self._secret and any(f.where is FoundIn.AUDIT for f in kept):
-            kept = [f for f in kept if f.where is not FoundIn.AUDIT]
-            kept.append(
+        if self._secret and any(f.where is FoundIn.AUDIT for f in stored_results):
+            stored_results = [f for f in stored_results if f.where is not FoundIn.AUDIT]
+            stored_results.append(
                 SearchResult(FoundIn.AUDIT, "", "sealed for now", "not shown while the game master keeps a secret")
             )
         from_logs = await self._search_logs(question) if logs else []
-        return (*kept, *from_logs, *search_manual(question))
+        return (*stored_results, *from_logs, *search_manual(question))
 
     async def read_logs(self) -> Mapping[str, Sequence[str]]:
         """Return the lines that a search of the logs looks through, by component."""
@@ -107,12 +107,14 @@ class TextSearch:
     async def _search_logs(self, question: str) -> list[SearchResult]:
         """Return the lines that hold all words, newest first."""
         words = question.casefold().split()
-        found: list[SearchResult] = []
+        results: list[SearchResult] = []
         if words:
             for component, lines in (await self._read_logs()).items():
-                fitting = [text for text in reversed(lines) if all(w in text.casefold() for w in words)]
-                found += [SearchResult(FoundIn.LOG, component, "its log", text) for text in fitting[:MAX_LOG_LINES]]
-        return found[:MAX_LOG_LINES]
+                matching_lines = [text for text in reversed(lines) if all(w in text.casefold() for w in words)]
+                results += [
+                    SearchResult(FoundIn.LOG, component, "its log", text) for text in matching_lines[:MAX_LOG_LINES]
+                ]
+        return results[:MAX_LOG_LINES]
 
     async def read_result(self, found: SearchResult) -> tuple[str, ...]:
         """Return the whole text of a result."""
@@ -130,8 +132,8 @@ class TextSearch:
         }.get(found.where)
         if format_row is not None and found.name and self._db is not None:
             return await format_row(self._db, int(found.name))
-        known = load_texts().get((found.where, found.name))
-        return clean_lines(known[1].splitlines(), 1000) if known is not None else (found.snippet,)
+        known_text = load_texts().get((found.where, found.name))
+        return clean_lines(known_text[1].splitlines(), 1000) if known_text is not None else (found.snippet,)
 
     async def _format_ticket(self, db: Database, name: str) -> tuple[str, ...]:
         try:

@@ -116,12 +116,17 @@ class TicketWriter:
     async def run(self) -> None:
         """Write changes until cancelled."""
         while True:
-            diagnosed = self._diagnosed()
+            diagnosed_incidents = self._diagnosed()
             # An incident becomes sure with time, without an event.
-            ongoing = any(j.incident.ended is None for j in diagnosed) or any(
+            is_ongoing = any(j.incident.ended is None for j in diagnosed_incidents) or any(
                 not w.ended for w in self._written.values()
             )
-            pending = ongoing or self._failing or self._now() < MIN_HEALTHY_S or any(map(self._is_unwritten, diagnosed))
+            pending = (
+                is_ongoing
+                or self._failing
+                or self._now() < MIN_HEALTHY_S
+                or any(map(self._is_unwritten, diagnosed_incidents))
+            )
             try:
                 async with asyncio.timeout(BEAT_S if pending else OLD_CHECK_S):
                     await self._wake.wait()
@@ -208,9 +213,9 @@ class TicketWriter:
     def _build_written_state(self, ticket: str, diagnosed: DiagnosedIncident) -> _WrittenState:
         incident = diagnosed.incident
         diagnosis = diagnosed.diagnosis
-        seen = len(incident.findings)
-        ended = incident.ended is not None
-        return _WrittenState(ticket, seen, diagnosis.severity, diagnosis.fault, ended, diagnosis.is_over)
+        finding_count = len(incident.findings)
+        has_ended = incident.ended is not None
+        return _WrittenState(ticket, finding_count, diagnosis.severity, diagnosis.fault, has_ended, diagnosis.is_over)
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:
         db = self._resources.database
@@ -255,12 +260,12 @@ class TicketWriter:
         """Close the tickets of incidents that turned out to be part of another one."""
         present = {j.incident.id for j in self._diagnosed()}
         for merged_id in [i for i, w in self._written.items() if i not in present and not w.ended]:
-            written = self._written[merged_id]
-            self._written[merged_id] = replace(written, ended=True)
-            if not any(w.ticket == written.ticket and not w.ended for w in self._written.values()):
+            written_ticket = self._written[merged_id]
+            self._written[merged_id] = replace(written_ticket, ended=True)
+            if not any(w.ticket == written_ticket.ticket and not w.ended for w in self._written.values()):
                 wall = self._resources.clock.wall()
                 await tickets.record_end(
-                    self._resources.database, self.who, written.ticket, wall, "part of another incident"
+                    self._resources.database, self.who, written_ticket.ticket, wall, "part of another incident"
                 )
 
     async def _link_events(self) -> None:
@@ -273,28 +278,30 @@ class TicketWriter:
             if run.incident in unwritten:
                 continue  # its ticket is opened with the next beat
             # The rules diagnose every incident by themselves; an answer on request has a note in its run.
-            asked = run.author != RULES_AUTHOR or bool(run.note)
-            if run.incident in self._written and run.diagnosis is not None and asked:
+            is_by_model = run.author != RULES_AUTHOR or bool(run.note)
+            if run.incident in self._written and run.diagnosis is not None and is_by_model:
                 data = _build_diagnosis_data(run.author, run.diagnosis)
                 await tickets.record_diagnosis(db, self._written[run.incident].ticket, run.author, data)
             self._answers.remove(run)
         for injection, began in list(self._revealed):
-            found = find_diagnosed_incident(injection, began, self._diagnosed())
-            if found is not None and found.incident.id in unwritten:
+            diagnosed_incident = find_diagnosed_incident(injection, began, self._diagnosed())
+            if diagnosed_incident is not None and diagnosed_incident.incident.id in unwritten:
                 continue
-            if found is not None and found.incident.id in self._written:
+            if diagnosed_incident is not None and diagnosed_incident.incident.id in self._written:
                 text = f"{injection.kind} on {injection.component} ({injection.id})"
                 actor = self._resources.actor
-                ours = actor is None or injection.owner == actor.policy.owner
-                who = self.who if ours else "another process"
-                await tickets.link_ticket(db, who, self._written[found.incident.id].ticket, injection=text)
+                is_own = actor is None or injection.owner == actor.policy.owner
+                injector = self.who if is_own else "another process"
+                await tickets.link_ticket(
+                    db, injector, self._written[diagnosed_incident.incident.id].ticket, injection=text
+                )
             self._revealed.remove((injection, began))
         while self._runs:
             name, began, ended = self._runs[0]
             for diagnosed in self._diagnosed():
-                written = self._written.get(diagnosed.incident.id)
-                if written is not None and began <= self._to_wall_time(diagnosed.incident.began) <= ended:
-                    await tickets.link_ticket(db, self.who, written.ticket, run=name)
+                written_ticket = self._written.get(diagnosed.incident.id)
+                if written_ticket is not None and began <= self._to_wall_time(diagnosed.incident.began) <= ended:
+                    await tickets.link_ticket(db, self.who, written_ticket.ticket, run=name)
             self._runs.popleft()
 
     async def _end_old_tickets(self) -> None:
@@ -303,14 +310,16 @@ class TicketWriter:
             return
         incidents = [j.incident for j in self._diagnosed()]
         # Without an incident, orange only means that there is no load.
-        well = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
-        if not well or any(i.ended is None and i.sure for i in incidents):
+        is_healthy = evaluate_level(self._resources.pipeline.cluster, incidents) in (Level.GREEN, Level.ORANGE)
+        if not is_healthy or any(i.ended is None and i.sure for i in incidents):
             return
         db = self._resources.database
         now = self._resources.clock.wall()
         actor = self._resources.actor
-        other = await find_holder(db, actor.lab.id, CONSOLE_LEASE) if actor is not None else None
-        if other is None or other.pid == os.getpid() or not other.alive:  # another console may see more than this one
+        other_holder = await find_holder(db, actor.lab.id, CONSOLE_LEASE) if actor is not None else None
+        if (
+            other_holder is None or other_holder.pid == os.getpid() or not other_holder.alive
+        ):  # another console may see more than this one
             old_tickets = await tickets.list_ongoing_tickets(db, self.lab, now - MIN_HEALTHY_S)
             await link_to_faults(db, old_tickets)
             for ticket in old_tickets:
@@ -325,13 +334,15 @@ class TicketWriter:
         if self._resources.db is None:
             return ()
         component, symptom = identify_cause(diagnosed.incident)
-        own = self._written.get(diagnosed.incident.id)
+        written_ticket = self._written.get(diagnosed.incident.id)
         try:
             alike = await tickets.find_similar_tickets(self._resources.db, self.lab, component, symptom)
         except StorageError:
             return ()
-        mine = own.ticket if own is not None else ""
-        return tuple(_describe_ticket(t, present=t.id == mine) for t in alike if t.id != mine or t.count > 1)
+        own_ticket = written_ticket.ticket if written_ticket is not None else ""
+        return tuple(
+            _describe_ticket(t, present=t.id == own_ticket) for t in alike if t.id != own_ticket or t.count > 1
+        )
 
 
 def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
@@ -359,7 +370,9 @@ def _describe_ticket(t: Ticket, *, present: bool) -> str:
     if present:
         return f"{t.component} {t.symptom}: the same for the {t.count}. time since {format_utc_minute(t.first_wall)}"
     times = f"seen {pluralize(t.count, 'time')}, last {format_utc_minute(t.began_wall)}"
-    lasted = "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f} s the last time"
-    return f"{t.component} {t.symptom}: {times}, {lasted}" + (
+    duration_text = (
+        "lasts" if t.over_wall is None else f"lasted {max(0.0, t.over_wall - t.began_wall):.0f} s the last time"
+    )
+    return f"{t.component} {t.symptom}: {times}, {duration_text}" + (
         f"; diagnosed as {t.diagnosis_summary}" if t.diagnosis_summary else ""
     )

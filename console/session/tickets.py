@@ -33,15 +33,15 @@ async def draft_postmortem(db: Database, ticket: str) -> tuple[Ticket, str]:
     from console.reports.incident_report import NotRecordedError
     from console.reports.postmortem import PostmortemCase, build_postmortem
 
-    found = await stored.find_ticket(db, ticket)
-    if found is None:
+    stored_ticket = await stored.find_ticket(db, ticket)
+    if stored_ticket is None:
         raise stored.build_no_ticket_error(ticket)
-    history = await stored.list_entries(db, found.id)
+    history = await stored.list_entries(db, stored_ticket.id)
     try:
-        case = PostmortemCase(found, history, await asyncio.to_thread(_read_incident, found))
+        case = PostmortemCase(stored_ticket, history, await asyncio.to_thread(_read_incident, stored_ticket))
     except NotRecordedError as error:
-        case = PostmortemCase(found, history, None, str(error))
-    return found, build_postmortem(case)
+        case = PostmortemCase(stored_ticket, history, None, str(error))
+    return stored_ticket, build_postmortem(case)
 
 
 async def write_postmortem(db: Database, who: str, ticket: str, to: Path | None = None) -> tuple[Ticket, Path]:
@@ -108,9 +108,9 @@ class Tickets:
         actor = resources.actor
         if actor is None:
             return Tickets()
-        simulated = resources.mode is Mode.SIMULATED
+        is_simulated = resources.mode is Mode.SIMULATED
         name = SIMULATED_PLACES[0] if resources.embedded else SIMULATED_PLACES[1]
-        lab = f"{name}/{resources.project}" if simulated else actor.lab.id
+        lab = f"{name}/{resources.project}" if is_simulated else actor.lab.id
         return Tickets(resources.db, lab, actor.policy.who, actor.record_action)
 
     async def list_tickets(self) -> tuple[Ticket, ...]:
@@ -118,10 +118,10 @@ class Tickets:
         if self._db is None:
             raise UnavailableError(self._why_none)
         try:
-            listed = await stored.list_tickets(self._db, self.lab)
+            lab_tickets = await stored.list_tickets(self._db, self.lab)
         except StorageError as error:
             raise UnavailableError(str(error)) from error
-        return tuple(replace(t, incident=self.incidents.get(t.id, "")) for t in listed)
+        return tuple(replace(t, incident=self.incidents.get(t.id, "")) for t in lab_tickets)
 
     async def read_history(self, ticket: str) -> tuple[TicketEntry, ...]:
         """Return the history of a ticket; empty if it cannot be read, which `list_tickets` reports."""
@@ -138,15 +138,15 @@ class Tickets:
             return self._why_none, "warn"
         try:
             if what is TicketAct.POSTMORTEM:
-                done, path = await write_postmortem(self._db, self.who, ticket)
+                updated_ticket, path = await write_postmortem(self._db, self.who, ticket)
                 text = str(path)
             else:
-                done = await stored.apply_act(self._db, self.who, ticket, what, text)
+                updated_ticket = await stored.apply_act(self._db, self.who, ticket, what, text)
         except (stored.TicketError, StorageError, OSError) as error:
             return str(error), "warn"
         if self._audit is not None:
-            await self._audit("ticket", ticket=done.id, act=what.value, text=text)
-        return _describe_result(done, what), "good"
+            await self._audit("ticket", ticket=updated_ticket.id, act=what.value, text=text)
+        return _describe_result(updated_ticket, what), "good"
 
 
 def _describe_result(done: Ticket, what: TicketAct) -> str:

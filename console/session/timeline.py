@@ -96,8 +96,8 @@ class Timeline:
     def present(self) -> None:
         """Remove what an audience should not read from all events, now and later."""
         self._is_presented = True
-        kept = (event for event in self._events if (event.source, event.tone) != (SIMULATED_SOURCE, "info"))
-        self._events = deque(replace(event, text=hide_private(event.text)) for event in kept)
+        kept_events = (event for event in self._events if (event.source, event.tone) != (SIMULATED_SOURCE, "info"))
+        self._events = deque(replace(event, text=hide_private(event.text)) for event in kept_events)
         self._frozen = None
 
     def observe(self, obs: Observation, cluster: Cluster, incidents: Sequence[Incident] = ()) -> None:
@@ -141,8 +141,8 @@ class Timeline:
             self._remove_line(self._first_signs.pop(event.service, None), event.t)
         text = wording[0].format(signal=event.signal or "?")
         code = "" if event.exit_code is None else f" with code {event.exit_code}"
-        where = f" on {instance.host}" if instance is not None and instance.host else ""
-        self.add_event(event.t, source, f"{event.service} {text}{code}{where}", wording[1])
+        host_text = f" on {instance.host}" if instance is not None and instance.host else ""
+        self.add_event(event.t, source, f"{event.service} {text}{code}{host_text}", wording[1])
 
     def _remove_line(self, earlier: TimelineEvent | None, t: float) -> None:
         """Remove an earlier line if it is of the same event as a new line at `t`, which says more."""
@@ -157,7 +157,7 @@ class Timeline:
             return
         self._clients_t = counted_t
         series = build_throughput_series(cluster, incidents)
-        who = "own reads" if series.is_by_reads else "clients"
+        subject = "own reads" if series.is_by_reads else "clients"
         before = self._loss
         loss = self._loss = series.present_loss
         if loss is not None and loss.stall.has_happened:
@@ -168,17 +168,17 @@ class Timeline:
                 self._stall_t = t
                 self._return_line = None
                 self._remove_line(self._client_sign, t)
-                self.add_event(t, "clients", f"{who} stall", "bad")
+                self.add_event(t, "clients", f"{subject} stall", "bad")
         elif loss is not None:
             if before is None and not loss.stall.present_s:
-                self.add_event(t, "clients", f"{who} slow down", "warn")
+                self.add_event(t, "clients", f"{subject} slow down", "warn")
         elif before is not None and series.losses and series.losses[-1].ended < series.intervals[-1].t:
             stall = series.losses[-1].stall
             if stall.has_happened:
-                text = f"{who} are served again after {format_duration(stall.longest_s)}"
+                text = f"{subject} are served again after {format_duration(stall.longest_s)}"
                 self._return_line = self.add_event(t, "clients", text, "good")
             else:
-                self.add_event(t, "clients", f"{who} are at full speed again", "good")
+                self.add_event(t, "clients", f"{subject} are at full speed again", "good")
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:
         for source in cluster.sources.values():
@@ -256,8 +256,8 @@ class Timeline:
             return
         first = min(signs, key=lambda finding: finding.seen)
         component = first.component or incident.component
-        reported = self._engine_warnings.get(component)
-        is_reported = reported is not None and abs(reported - first.seen) <= SAME_EVENT_S
+        reported_warning = self._engine_warnings.get(component)
+        is_reported = reported_warning is not None and abs(reported_warning - first.seen) <= SAME_EVENT_S
         if first.vantage is Vantage.WORKLOAD and self._loss is not None:
             return  # the line about the clients has told it
         if not is_reported and first.seen != incident.find_pd_notice():
@@ -268,10 +268,10 @@ class Timeline:
 
     def _add_response(self, incident: Incident) -> None:
         """Add that PD has noticed an incident, and that leaders have moved."""
-        if (incident.id, "notice") not in self._seen and (noticed := incident.find_pd_notice()) is not None:
+        if (incident.id, "notice") not in self._seen and (noticed_at := incident.find_pd_notice()) is not None:
             self._seen.add((incident.id, "notice"))
-            stated = next(f for f in incident.keep_pd_statements().findings if noticed in (f.seen, f.again))
-            self.add_event(max(noticed, incident.opened), "detected", f"PD noticed: {stated.text}", "bad")
+            pd_statement = next(f for f in incident.keep_pd_statements().findings if noticed_at in (f.seen, f.again))
+            self.add_event(max(noticed_at, incident.opened), "detected", f"PD noticed: {pd_statement.text}", "bad")
         for finding in incident.findings:
             if finding.symptom is Symptom.LEADERS_LEFT and self._is_new(incident, f"leaders of {finding.component}"):
                 self.add_event(finding.seen, "detected", finding.text, "warn")
@@ -295,5 +295,5 @@ class Timeline:
 def _describe_injection(shown: Injection) -> str:
     if shown.is_hidden:
         return HIDDEN_TITLE
-    where = f" (host {shown.host})" if shown.host else ""
-    return f"{shown.kind} on {shown.place}{where}"
+    host_text = f" (host {shown.host})" if shown.host else ""
+    return f"{shown.kind} on {shown.place}{host_text}"

@@ -56,8 +56,8 @@ def find_diagnosed_incident(
     injection: Injection, zero: float, diagnosed: Sequence[DiagnosedIncident]
 ) -> DiagnosedIncident | None:
     """Return the incident of an injection made at `zero`, with its diagnosis."""
-    matched = match_incident(zero, list_affected_components(injection), [j.incident for j in diagnosed])
-    return next((j for j in diagnosed if j.incident is matched), None)
+    matched_incident = match_incident(zero, list_affected_components(injection), [j.incident for j in diagnosed])
+    return next((j for j in diagnosed if j.incident is matched_incident), None)
 
 
 def list_effect_times(zero: float, finding: Finding) -> list[float]:
@@ -89,12 +89,12 @@ async def find_earlier_start(resources: SessionResources, lab: str, incident: In
             return injection.began_wall
     try:
         console = await find_holder(db, actor.lab.id, CONSOLE_LEASE)
-        ongoing = await tickets.list_ongoing_tickets(db, lab, resources.clock.wall())
+        ongoing_tickets = await tickets.list_ongoing_tickets(db, lab, resources.clock.wall())
     except StorageError:
         return None
     if console is None or not console.alive or resources.keeps_history:
         return None
-    return max((t.began_wall for t in ongoing if t.component == identify_cause(incident)[0]), default=None)
+    return max((t.began_wall for t in ongoing_tickets if t.component == identify_cause(incident)[0]), default=None)
 
 
 def score_diagnosis(diagnosis: Diagnosis, revert: Revert, zero: float) -> DiagnosisScore:
@@ -128,10 +128,10 @@ def score_injection(injection: Injection, revert: Revert, diagnosed: Sequence[Di
     incident = diagnosed_incident.incident
     first = max(zero, incident.opened, min(t for f in incident.findings for t in list_effect_times(zero, f))) - zero
     correct = is_correct_diagnosis(diagnosis.fault, revert.kind) and _is_component_correct(diagnosis, revert)
-    what = f"{diagnosis.fault} of {diagnosis.component}"
+    description = f"{diagnosis.fault} of {diagnosis.component}"
     if correct:
-        return f"seen after {first:.1f} s, rightly named {what}", "good"
-    return f"seen after {first:.1f} s, but diagnosed as {what}", "warn"
+        return f"seen after {first:.1f} s, rightly named {description}", "good"
+    return f"seen after {first:.1f} s, but diagnosed as {description}", "warn"
 
 
 def _is_component_correct(diagnosis: Diagnosis, revert: Revert) -> bool:

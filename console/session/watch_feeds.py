@@ -70,10 +70,10 @@ class RepositoryFeed:
         clock = self._resources.clock
         began = clock.wall() - (clock.now() - diagnosed.incident.began) / clock.speed
         try:
-            found = await watch_news.list_events_before(self._resources.db, began, RECENT_CHANGES_S)
+            events = await watch_news.list_events_before(self._resources.db, began, RECENT_CHANGES_S)
         except StorageError:
             return ()
-        return tuple(f"{(began - e.at_wall) / 60:.0f} min before: {e.kind} {e.summary}" for e in found)
+        return tuple(f"{(began - e.at_wall) / 60:.0f} min before: {e.kind} {e.summary}" for e in events)
 
 
 class UnsentAlertFeed:
@@ -112,11 +112,11 @@ class UnsentAlertFeed:
     async def report_news(self) -> None:
         """Report the alerts that have reached nobody since the last call."""
         home = self._resources.database.path.parent
-        found = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
-        if found == self._unsent or self._has_secret():
+        alerts = await asyncio.to_thread(read_unsent_alerts, home, self._lab)
+        if alerts == self._unsent or self._has_secret():
             return
-        known = {a.at for a in self._unsent}
-        self._unsent = found
-        for alert in found:
-            if alert.at not in known:
+        known_times = {a.at for a in self._unsent}
+        self._unsent = alerts
+        for alert in alerts:
+            if alert.at not in known_times:
                 self._emit(Noted(self._resources.clock.now(), "alerts", str(alert), "bad"))

@@ -55,9 +55,9 @@ class WatchLog:
         """Write the watched time until now. An unobservable cluster is not watched; afterwards a new period begins."""
         cluster = self._resources.pipeline.cluster
         now = self._resources.clock.wall()
-        seen = tuple(sorted({*cluster.stores, *cluster.members}, key=natural_sort_key))
+        seen_components = tuple(sorted({*cluster.stores, *cluster.members}, key=natural_sort_key))
         saw = self._saw
-        self._saw = bool(seen) and not is_unobservable(cluster)
+        self._saw = bool(seen_components) and not is_unobservable(cluster)
         if not self._saw:
             return
         if not saw:
@@ -66,7 +66,7 @@ class WatchLog:
         mode = self._resources.mode.value
         try:
             await record_watched_time(
-                self._resources.database, WatchedTime(self._session, self._lab, mode, seen, self._began, now)
+                self._resources.database, WatchedTime(self._session, self._lab, mode, seen_components, self._began, now)
             )
             await watch_log.record_sizes(self._resources.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):
@@ -81,13 +81,15 @@ class WatchLog:
 def _sum_up_minute(cluster: Cluster, lab: str, now: float) -> ClientMinute | None:
     """Return how clients were served in the last minute, as far as it was measured; None without any request."""
     intervals = [i for i in cluster.workload.intervals if cluster.t - i.t < MINUTE_S]
-    timed = [(i.mean_us, i.count) for i in intervals if i.mean_us is not None]
-    done = sum(i.count for i in intervals)
+    weighted_latencies = [(i.mean_us, i.count) for i in intervals if i.mean_us is not None]
+    operation_count = sum(i.count for i in intervals)
     failed = sum(i.errors for i in intervals)
-    if not (done or failed):
+    if not (operation_count or failed):
         return None
-    mean_us = sum(us * count for us, count in timed) / max(1, sum(count for _, count in timed))
-    return ClientMinute(lab, int(now // MINUTE_S), mean_us / 1000, done, failed)
+    mean_us = sum(us * count for us, count in weighted_latencies) / max(
+        1, sum(count for _, count in weighted_latencies)
+    )
+    return ClientMinute(lab, int(now // MINUTE_S), mean_us / 1000, operation_count, failed)
 
 
 def _find_slowest_pd_answer(cluster: Cluster) -> float | None:

@@ -76,10 +76,10 @@ class SimAddresses:
         if self.kubeconfig:
             return [f"KUBECONFIG={self.kubeconfig}"]
         engines = self.docker_host.split()
-        named = [
+        host_lines = [
             f"{e.partition('=')[0].upper()}_DOCKER_HOST={e.partition('=')[2]}" for e in engines if len(engines) > 1
         ]
-        return [*(named or [f"DOCKER_HOST={self.docker_host}"]), f"PD_URL={','.join(self.pd.values())}"]
+        return [*(host_lines or [f"DOCKER_HOST={self.docker_host}"]), f"PD_URL={','.join(self.pd.values())}"]
 
     def format_lines(self) -> list[str]:
         """Format all addresses as `NAME=VALUE` for scripts."""
@@ -259,9 +259,9 @@ class SimServer:
             kubeconfig = self._serve_kube(world, clock, servers, doors) if self._has_kube else ""
             clock_task = asyncio.create_task(clock.advance_forever())
             self._ready.set_result(self._build_addresses(world, docker_host, model, kubeconfig))
-            stopped = asyncio.create_task(self._stop.wait())
-            await asyncio.wait({stopped, clock_task}, return_when=asyncio.FIRST_COMPLETED)
-            stopped.cancel()
+            stopped_task = asyncio.create_task(self._stop.wait())
+            await asyncio.wait({stopped_task, clock_task}, return_when=asyncio.FIRST_COMPLETED)
+            stopped_task.cancel()
             for _, unix in sockets:
                 await close_listener(unix)
             if clock_task.done():
@@ -330,7 +330,7 @@ class SimServer:
     def _build_addresses(self, world: World, docker_host: str, model: str, kubeconfig: str) -> SimAddresses:
         members = world.pd.members
         nodes = sorted(world.stores.values(), key=lambda n: n.id)
-        own = [(m.name, m.container) for m in members.values()] + [(n.name, n.container) for n in nodes]
+        servers = [(m.name, m.container) for m in members.values()] + [(n.name, n.container) for n in nodes]
         return SimAddresses(
             docker_host=docker_host,
             project=self._spec.project,
@@ -338,7 +338,7 @@ class SimServer:
             pd={n: f"http://127.0.0.1:{m.container.ports[PD_PORT]}" for n, m in members.items()},
             status={n.name: f"http://127.0.0.1:{n.container.ports[STATUS_PORT]}" for n in nodes},
             anthropic=model,
-            direct={name: c.address for name, c in own} if self._subnet else {},
+            direct={name: c.address for name, c in servers} if self._subnet else {},
             kubeconfig=kubeconfig,
         )
 

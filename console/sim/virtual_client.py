@@ -223,10 +223,10 @@ class VirtualClient:
             return _build_hang_up()
         path = self.world.fabric.find_path(None, container, port)
         await self.clock.sleep(self._draw_round_trip() / 2 + draw_wire_delay(path, self.chance) + draw_cpu_delay())
-        got = await answer()
+        response = await answer()
         if not await self._wait_until_open(container, port):
             return _build_hang_up()
-        return {"status": got.status, "body": got.body}
+        return {"status": response.status, "body": response.body}
 
     async def _wait_until_open(self, container: SimContainer, port: int) -> bool:
         """Wait while the process does not read; return False if the connection was closed instead."""
@@ -253,14 +253,16 @@ class VirtualClient:
         """Draw the seconds that a packet waits behind the answers of a store which has reached its bandwidth cap."""
         if path.rate_in == math.inf:
             return 0.0
-        served = (
+        served_ops = (
             self.world.workload.served_ops.get(i, 0.0) for i, s in self.world.stores.items() if s.container is container
         )
-        return self.chance.uniform(0.0, MAX_QUEUE_S) if sum(served) * BYTES_OUT >= FULL_SHARE * path.rate_in else 0.0
+        return (
+            self.chance.uniform(0.0, MAX_QUEUE_S) if sum(served_ops) * BYTES_OUT >= FULL_SHARE * path.rate_in else 0.0
+        )
 
     def _draw_round_trip(self) -> float:
-        waited = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))
-        return self._draw_calm_round_trip() + waited
+        waited_s = sum(self._draw_host_wait() for _ in range(WAKEUPS_PER_HALF_TRIP))
+        return self._draw_calm_round_trip() + waited_s
 
     def _draw_host_wait(self) -> float:
         return self.world.kernel.strain.draw_wait(self.world.now)
@@ -268,8 +270,8 @@ class VirtualClient:
     def _draw_calm_round_trip(self) -> float:
         if self.world.spec.noise <= 0:
             return ROUND_TRIP_S
-        late = self.chance.expovariate(1 / HICCUP_S) if self.chance.random() < HICCUP_SHARE else 0.0
-        return ROUND_TRIP_S * self.chance.lognormvariate(0.0, ROUND_TRIP_SIGMA) + late
+        delay_s = self.chance.expovariate(1 / HICCUP_S) if self.chance.random() < HICCUP_SHARE else 0.0
+        return ROUND_TRIP_S * self.chance.lognormvariate(0.0, ROUND_TRIP_SIGMA) + delay_s
 
 
 def _build_hang_up() -> Outcome:

@@ -39,8 +39,8 @@ def read_login() -> dict[str, str]:
         user = getpass.getuser()
     except (KeyError, OSError):
         user = str(os.getuid())
-    found = {"user": user, "sudo": os.environ.get("SUDO_USER", ""), "tty": _find_tty()}
-    return {k: v for k, v in {**found, "ssh": os.environ.get("SSH_CONNECTION", "")}.items() if v}
+    login = {"user": user, "sudo": os.environ.get("SUDO_USER", ""), "tty": _find_tty()}
+    return {k: v for k, v in {**login, "ssh": os.environ.get("SSH_CONNECTION", "")}.items() if v}
 
 
 def _find_tty() -> str:
@@ -168,8 +168,8 @@ async def verify(db: Database) -> AuditCheck:
     try:
         key = await asyncio.to_thread(anchors.read_key)
         if key is None:
-            unsealed = not anchors.exist and _check_chain(rows, None) is None
-            fault = None if unsealed else f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
+            is_unsealed = not anchors.exist and _check_chain(rows, None) is None
+            fault = None if is_unsealed else f"{KEY_FILE} is missing, so the seals of this log cannot be checked"
             return AuditCheck(len(rows), fault, len(rows))
         fault = _check_chain(rows, key) or await asyncio.to_thread(_check_anchors, rows, anchors, key)
     except AnchorError as error:
@@ -189,8 +189,8 @@ def _check_anchors(rows: list[AuditRow], anchors: Anchors, key: AuditKey) -> str
         if anchor.count > len(rows):
             missing = anchor.count - len(rows)
             cut = "the last one is missing" if missing == 1 else f"the last {missing} are missing"
-            whole = "the database was deleted or replaced" if not rows else cut
-            return f"there were {anchor.count} rows, there are {len(rows)}: {whole}"
+            message = "the database was deleted or replaced" if not rows else cut
+            return f"there were {anchor.count} rows, there are {len(rows)}: {message}"
         if not is_same_log(anchor, hashes):
             return f"row {anchor.count} is not the one that was written: the log was replaced"
     return None
@@ -202,13 +202,13 @@ def _check_chain(rows: list[AuditRow], key: AuditKey | None) -> str | None:
     for number, row in enumerate(rows, 1):
         if row.seq != number:
             return f"row {number} is missing (the next one is {row.seq})"
-        sealed = key is not None and number > key.rows_before
-        if not sealed and key is not None and key.accepted_reason:
+        is_sealed = key is not None and number > key.rows_before
+        if not is_sealed and key is not None and key.accepted_reason:
             previous = row.hash
             continue
         if row.previous != previous:
             return f"row {row.seq} does not follow the row before it"
-        if row.compute_hash(key if sealed else None) != row.hash:
+        if row.compute_hash(key if is_sealed else None) != row.hash:
             return f"row {row.seq} was changed after it was written, or written by somebody else"
         previous = row.hash
     return None
@@ -219,9 +219,9 @@ async def accept_loss(db: Database, actor: str, reason: str) -> AuditCheck:
 
     The remaining rows stay, a new key is made, and the first row under it records the loss and who accepted it.
     """
-    found = await verify(db)
-    if found.fault is None:
-        return found
+    verification = await verify(db)
+    if verification.fault is None:
+        return verification
     anchors = Anchors(db.path.parent)
 
     def begin_anew(connection: Connection) -> None:
@@ -234,8 +234,8 @@ async def accept_loss(db: Database, actor: str, reason: str) -> AuditCheck:
         await db.transact(begin_anew)
     except (AnchorError, OSError) as error:
         raise StorageError(f"{db.path.parent}: {error}") from error
-    await append(db, actor, "accept", {"reason": reason, "fault": found.fault, "rows": found.rows})
-    return found
+    await append(db, actor, "accept", {"reason": reason, "fault": verification.fault, "rows": verification.rows})
+    return verification
 
 
 def _renumber_rows(connection: Connection) -> None:

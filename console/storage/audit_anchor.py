@@ -64,8 +64,8 @@ class Anchors:
     def read_key(self) -> AuditKey | None:
         """Return the key, or None if there is none yet. Raises AnchorError for a file without a valid key."""
         try:
-            found = json.loads((self._home / KEY_FILE).read_bytes())
-            return AuditKey(bytes.fromhex(found["key"]), int(found["before"]), str(found["accepted"]))
+            key_data = json.loads((self._home / KEY_FILE).read_bytes())
+            return AuditKey(bytes.fromhex(key_data["key"]), int(key_data["before"]), str(key_data["accepted"]))
         except FileNotFoundError:
             return None
         except OSError as error:
@@ -79,9 +79,9 @@ class Anchors:
         Args:
             before: Number of existing rows.
         """
-        found = self.read_key()
-        if found is not None:
-            return found
+        stored_key = self.read_key()
+        if stored_key is not None:
+            return stored_key
         draft = self._home / f"{KEY_FILE}.{secrets.token_hex(4)}"
         text = json.dumps({"key": secrets.token_hex(32), "before": before, "accepted": accepted})
         _write_private(draft, text)
@@ -90,9 +90,9 @@ class Anchors:
                 os.link(draft, self._home / KEY_FILE)
         finally:
             draft.unlink()
-        made = self.read_key()
-        assert made is not None, "it was written a moment ago"
-        return made
+        new_key = self.read_key()
+        assert new_key is not None, "it was written a moment ago"
+        return new_key
 
     def read_head(self, key: AuditKey) -> Anchor | None:
         """Return the newest anchor. Raises AnchorError if its seal is wrong."""
@@ -102,10 +102,10 @@ class Anchors:
             return None
         except OSError as error:
             raise AnchorError(f"{HEAD_FILE} cannot be read: {error.strerror or error}") from error
-        found = _parse_anchor(key, text)
-        if found is None:
+        anchor = _parse_anchor(key, text)
+        if anchor is None:
             raise AnchorError(f"{HEAD_FILE} was changed, or belongs to another {KEY_FILE}")
-        return found
+        return anchor
 
     def read_anchors(self, key: AuditKey) -> Iterator[Anchor]:
         """Yield the anchors among the flight records, oldest first. Raises AnchorError if a seal is wrong."""
@@ -116,9 +116,9 @@ class Anchors:
         except OSError as error:
             raise AnchorError(f"{ANCHORS_FILE} cannot be read: {error.strerror or error}") from error
         for number, line in enumerate(lines, 1):
-            found = _parse_anchor(key, line)
-            if found is not None:
-                yield found
+            anchor = _parse_anchor(key, line)
+            if anchor is not None:
+                yield anchor
             elif line.endswith("\n"):  # a line without a line end was interrupted while it was written
                 raise AnchorError(f"line {number} of {ANCHORS_FILE} was changed, or belongs to another {KEY_FILE}")
 

@@ -96,10 +96,10 @@ async def find_last_result(db: Database, job: str) -> JobResult | None:
 def parse_data(row: AuditRow) -> dict[str, Any]:
     """Return the row's data; `unreadable` holds whatever is not a JSON object."""
     try:
-        found = json.loads(row.data)
+        data = json.loads(row.data)
     except ValueError:
         return {"unreadable": row.data}
-    return found if isinstance(found, dict) else {"unreadable": found}
+    return data if isinstance(data, dict) else {"unreadable": data}
 
 
 def format_brief(row: AuditRow) -> str:

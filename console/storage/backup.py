@@ -68,11 +68,13 @@ async def back_up(db: Database, target: Path) -> int:
         try:
             await db.copy_into(copy)
             await copy.execute("PRAGMA journal_mode=DELETE")  # a single file, without a separate log
-            checked = list(await copy.execute_fetchall("PRAGMA integrity_check(1)"))
+            check_rows = list(await copy.execute_fetchall("PRAGMA integrity_check(1)"))
         finally:
             await copy.close()
-        if not checked or checked[0][0] != "ok":
-            raise sqlite3.DatabaseError(f"integrity check of the copy: {checked[0][0] if checked else 'no answer'}")
+        if not check_rows or check_rows[0][0] != "ok":
+            raise sqlite3.DatabaseError(
+                f"integrity check of the copy: {check_rows[0][0] if check_rows else 'no answer'}"
+            )
     except BaseException as error:
         _delete_file(target)
         if isinstance(error, (sqlite3.Error, OSError)):

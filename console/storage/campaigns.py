@@ -138,10 +138,10 @@ async def plan_retry(db: Database, campaign: str, item: StoredItem) -> None:
 
 async def set_campaign_state(db: Database, campaign: str, state: CampaignState, reason: str = "") -> None:
     """Change a campaign's state; a running campaign has no end time."""
-    ended = None if state is CampaignState.RUNNING else time.time()
+    ended_at = None if state is CampaignState.RUNNING else time.time()
     await db.execute(
         "UPDATE campaigns SET state = ?, reason = ?, ended_wall = ? WHERE id = ?",
-        (state.value, reason, ended, campaign),
+        (state.value, reason, ended_at, campaign),
     )
 
 
@@ -156,16 +156,16 @@ async def find_campaign(db: Database, campaign: str) -> StoredCampaign | None:
     values = (campaign, f"{campaign}%")
     rows = await db.fetch_rows("SELECT * FROM campaigns WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", values)
     exact = [r for r in rows if r["id"] == campaign]
-    matching = exact or (rows if len(rows) == 1 else [])
-    return await _correct_state(db, _parse_campaign(matching[0])) if matching else None
+    matching_rows = exact or (rows if len(rows) == 1 else [])
+    return await _correct_state(db, _parse_campaign(matching_rows[0])) if matching_rows else None
 
 
 async def _correct_state(db: Database, c: StoredCampaign) -> StoredCampaign:
     """Return the campaign as interrupted if it is marked as running but its process is gone."""
     if c.state is not CampaignState.RUNNING:
         return c
-    held = await find_holder(db, _build_lease_room(c.id), LEASE_NAME)
-    if held is not None and held.alive:
+    holder = await find_holder(db, _build_lease_room(c.id), LEASE_NAME)
+    if holder is not None and holder.alive:
         return c
     return replace(c, state=CampaignState.INTERRUPTED, reason="its process ended before the campaign did")
 
@@ -181,8 +181,8 @@ async def list_items(db: Database, campaign: str) -> list[StoredItem]:
 
 async def claim_campaign(db: Database, campaign: str, who: str) -> str:
     """Take or renew the campaign's lease. Returns an empty string, or the process that holds it."""
-    other = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, who, LEASE_S)
-    return "" if other is None else f"process {other.pid}"
+    other_holder = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, who, LEASE_S)
+    return "" if other_holder is None else f"process {other_holder.pid}"
 
 
 async def release_campaign(db: Database, campaign: str, who: str) -> None:

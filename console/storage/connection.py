@@ -71,11 +71,11 @@ def open_copy(path: Path) -> sqlite3.Connection:
 
 def open_salvaged(target: Path | str, image: bytearray, kept_as: str, why: str) -> sqlite3.Connection:
     """Return a new database with the readable rows of a damaged one, and a note of the damage. Raises sqlite3.Error."""
-    found = salvage_rows(image)
-    made = _prepare_connection(_open_connection(target), Path(target), log=False)
-    insert_rows(made, found)
-    made.execute("INSERT INTO damages VALUES (?, ?, ?, '')", (time.time(), kept_as, f"{why}; {found}"))
-    return made
+    salvaged = salvage_rows(image)
+    new_connection = _prepare_connection(_open_connection(target), Path(target), log=False)
+    insert_rows(new_connection, salvaged)
+    new_connection.execute("INSERT INTO damages VALUES (?, ?, ?, '')", (time.time(), kept_as, f"{why}; {salvaged}"))
+    return new_connection
 
 
 def _open_connection(target: Path | str) -> sqlite3.Connection:

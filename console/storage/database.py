@@ -73,11 +73,11 @@ def finish_rebuild(path: Path) -> None:
     rebuilt = find_unfinished(path)
     if rebuilt is None:
         return
-    damaged = _build_damaged_path(path, rebuilt.name.rpartition("-")[2])
+    damaged_path = _build_damaged_path(path, rebuilt.name.rpartition("-")[2])
     for suffix in ("", WAL_SUFFIX, SHM_SUFFIX, JOURNAL_SUFFIX):
         old = path.with_name(path.name + suffix)
         if old.exists():
-            old.replace(damaged.with_name(damaged.name + suffix))
+            old.replace(damaged_path.with_name(damaged_path.name + suffix))
     rebuilt.replace(path)
 
 
@@ -128,9 +128,9 @@ class Database:
             connection, lock = await _open_locked(path, repair)
             return Database(path, connection, lock, "", repair)
         except (OSError, sqlite3.Error) as error:
-            why = _describe_error(error)
+            reason = _describe_error(error)
         try:
-            return Database(path, await _connect(partial(open_copy, path)), None, why, repair)
+            return Database(path, await _connect(partial(open_copy, path)), None, reason, repair)
         except (OSError, sqlite3.Error) as error:
             raise StorageError(f"{path}: {error}") from error
 
@@ -293,8 +293,8 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
 
 
 async def _connect(opening: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
-    opened = await asyncio.to_thread(opening)  # not by aiosqlite, which leaves a thread behind if opening fails
-    connection = aiosqlite.Connection(lambda: opened, 64)
+    opened_file = await asyncio.to_thread(opening)  # not by aiosqlite, which leaves a thread behind if opening fails
+    connection = aiosqlite.Connection(lambda: opened_file, 64)
     connection._thread.daemon = True  # a connection that nobody closed must not hang the exit of the process
     return await connection
 

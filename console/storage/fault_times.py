@@ -71,9 +71,11 @@ class FaultTime:
 
     def explains(self, lab: str, component: str, began_wall: float) -> bool:
         """Return whether an incident that began then, on these components, is an effect of this injection."""
-        named = set(component.split(","))
+        named_components = set(component.split(","))
         is_within = self.began_wall - MAX_CLOCK_ERROR_S <= began_wall <= self.ended_wall + MAX_AFTERMATH_S
-        is_reached = WHOLE_CLUSTER in named or self.kind in LOAD_FAULTS or bool(named & self.components)
+        is_reached = (
+            WHOLE_CLUSTER in named_components or self.kind in LOAD_FAULTS or bool(named_components & self.components)
+        )
         return self.is_of_lab(lab) and is_within and is_reached
 
     def is_of_lab(self, lab: str) -> bool:

@@ -46,8 +46,8 @@ class Damage:
     message: str  # what was wrong with it and what could be read
 
     def __str__(self) -> str:
-        kept = f" (kept as {self.file})" if self.file else ""
-        return f"the journal was found damaged on {format_utc(self.at_wall)}{kept}: {self.message}"
+        file_note = f" (kept as {self.file})" if self.file else ""
+        return f"the journal was found damaged on {format_utc(self.at_wall)}{file_note}: {self.message}"
 
 
 async def list_unacknowledged_damages(db: Database) -> list[Damage]:
@@ -126,11 +126,11 @@ class Journal:
         names = ", ".join(f"{name}=?" for name in columns)
 
         def change_row(db: Connection) -> None:
-            done = db.execute(
+            row_count = db.execute(
                 f"UPDATE injections SET {names} WHERE id=? AND state=COALESCE(?, state) AND (? OR {LIVE_CONDITION})",  # noqa: S608 - names of our own
                 (*columns.values(), after.id, before, not only_live),
             )
-            if (before is not None or only_live) and not done.rowcount:
+            if (before is not None or only_live) and not row_count.rowcount:
                 raise ConcurrentUpdateError(f"injection {after.id} was changed by another process in the meantime")
             _add_step(db, after, note)
 
@@ -179,8 +179,8 @@ class Journal:
     async def list_live(self) -> list[Injection]:
         """Return the injections of which something may still be in the system, oldest first. Raises StorageError."""
         sql = f"SELECT * FROM injections WHERE lab=? AND {LIVE_CONDITION} ORDER BY began_wall, id"  # noqa: S608 - a constant
-        found = await self._read_injections(sql, self.lab)
-        return [i for i in found if i.state.live]
+        injections = await self._read_injections(sql, self.lab)
+        return [i for i in injections if i.state.live]
 
     async def list_recent(self, limit: int = 50) -> list[Injection]:
         """Return the newest injections, live or not, newest first. Raises StorageError."""
@@ -189,12 +189,12 @@ class Journal:
 
     async def get(self, injection: str) -> Injection | None:
         """Return one injection by its id, or None. Raises StorageError."""
-        found = await self._read_injections("SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection)
-        return found[0] if found else None
+        injections = await self._read_injections("SELECT * FROM injections WHERE lab=? AND id=?", self.lab, injection)
+        return injections[0] if injections else None
 
     async def _read_injections(self, sql: str, *values: Any) -> list[Injection]:
-        found = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
-        return [self.get_latest(i) for i in found]
+        injections = [_parse_injection(row) for row in await self._db.fetch_rows(sql, values)]
+        return [self.get_latest(i) for i in injections]
 
     async def find_revert_reason(self, injection: str) -> str:
         """Return why the last revert of one injection began; empty if the journal does not know."""

@@ -104,15 +104,15 @@ async def close_ended_simulations(db: Database) -> int:
 
     Returns how many. Raises StorageError.
     """
-    closed = 0
+    closed_count = 0
     for lab in await list_labs_with_live(db):
         if not await is_ended_simulation(db, lab):
             continue
         journal = Journal(db, lab.id)
         for injection in await journal.list_live():
             await journal.move(injection, InjectionEvent.TARGET_REMOVED, "the simulated cluster ended with its console")
-            closed += 1
-    return closed
+            closed_count += 1
+    return closed_count
 
 
 def _parse_labs(rows: list[Row]) -> list[KnownLab]:

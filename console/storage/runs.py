@@ -117,8 +117,8 @@ async def find_run(db: Database, run: str) -> StoredRun | None:
     """Return the run with this id, or the only one whose id begins with it. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM runs WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run, f"{run}%"))
     exact = [r for r in rows if r["id"] == run]
-    matching = exact or (rows if len(rows) == 1 else [])
-    return _parse_run(matching[0]) if matching else None
+    matching_rows = exact or (rows if len(rows) == 1 else [])
+    return _parse_run(matching_rows[0]) if matching_rows else None
 
 
 async def list_series(db: Database, run: StoredRun) -> list[StoredRun]:

@@ -54,12 +54,12 @@ class Salvaged:
 
 def read_schema() -> dict[str, tuple[SchemaColumn, ...]]:
     """Return the columns of all tables in the present schema."""
-    made = sqlite3.connect(":memory:")
+    memory_db = sqlite3.connect(":memory:")
     for step in MIGRATION_STEPS:
-        made.executescript(step)
-    names = [str(r[0]) for r in made.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")]
-    columns = {name: made.execute(f"PRAGMA table_info({name})").fetchall() for name in names}
-    made.close()
+        memory_db.executescript(step)
+    names = [str(r[0]) for r in memory_db.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")]
+    columns = {name: memory_db.execute(f"PRAGMA table_info({name})").fetchall() for name in names}
+    memory_db.close()
     return {name: tuple(_parse_column(c, rows) for c in rows) for name, rows in columns.items()}
 
 
@@ -80,22 +80,22 @@ def _parse_column(
 
 def salvage_rows(image: bytes | bytearray) -> Salvaged:
     """Return all rows that can be read. Raises nothing for what is in the image."""
-    known = read_schema()
-    found = Salvaged()
+    schema = read_schema()
+    salvaged = Salvaged()
     for number, values in _read_records(bytes(image)):
-        for name, columns in known.items():
+        for name, columns in schema.items():
             row = _fit_row(columns, number, values)
             if row is not None:
-                found.rows.setdefault(name, []).append(row)
+                salvaged.rows.setdefault(name, []).append(row)
                 break
-    read = {row[0] for row in found.rows.get("injections", ())}
+    read = {row[0] for row in salvaged.rows.get("injections", ())}
     last: dict[str, tuple[int, str]] = {}  # (number, state) of the last step of injections that could not be read
-    for injection, seq, state, *_ in found.rows.get("steps", ()):
+    for injection, seq, state, *_ in salvaged.rows.get("steps", ()):
         if injection not in read:
             last[str(injection)] = max(last.get(str(injection), (-1, "")), (int(str(seq)), str(state)))
-    found.lost = tuple(sorted(i for i, (_, state) in last.items() if state not in _CLOSED_STATES))
-    found.rows["steps"] = [s for s in found.rows.get("steps", ()) if s[0] in read]
-    return found
+    salvaged.lost = tuple(sorted(i for i, (_, state) in last.items() if state not in _CLOSED_STATES))
+    salvaged.rows["steps"] = [s for s in salvaged.rows.get("steps", ()) if s[0] in read]
+    return salvaged
 
 
 def insert_rows(target: sqlite3.Connection, salvaged: Salvaged) -> None:
@@ -123,8 +123,8 @@ def _fit_row(columns: tuple[SchemaColumn, ...], number: int, values: list[Value]
             row.append(value)
         else:
             return None
-    later = [column.default for column in columns[len(values) :]]
-    return None if any(default is None for default in later) else (*row, *later)
+    defaults = [column.default for column in columns[len(values) :]]
+    return None if any(default is None for default in defaults) else (*row, *defaults)
 
 
 def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:

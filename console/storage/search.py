@@ -57,10 +57,10 @@ async def search_texts(db: Database, text: str, most: int = MAX_RESULTS) -> list
     match = " ".join(f'"{w}"*' for w in split_words(text))
     if not match:
         return []
-    found: list[SearchResult] = []
+    results: list[SearchResult] = []
     for place in _SEARCHED_TABLES:
-        found += await _search_table(db, place, match, most)
-    return found
+        results += await _search_table(db, place, match, most)
+    return results
 
 
 async def _search_table(db: Database, p: _SearchedTable, match: str, most: int) -> list[SearchResult]:

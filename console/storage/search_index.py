@@ -29,13 +29,13 @@ class IndexedTable:
 
     def build_definitions(self) -> Iterator[tuple[str, str]]:
         """Yield names and definitions of the FTS5 table and its triggers."""
-        listed = ", ".join(self.columns)
+        column_list = ", ".join(self.columns)
         tokens = "tokenize='unicode61 remove_diacritics 2'"
         content = f"content='{self.table}', content_rowid='{self.number}'"
-        yield self.index, f"CREATE VIRTUAL TABLE {self.index} USING fts5({listed}, {content}, {tokens})"
+        yield self.index, f"CREATE VIRTUAL TABLE {self.index} USING fts5({column_list}, {content}, {tokens})"
         into = f"INSERT INTO {self.index}"
-        add = f"{into}(rowid, {listed}) VALUES ({self._qualify_columns('new')});"
-        drop = f"{into}({self.index}, rowid, {listed}) VALUES ('delete', {self._qualify_columns('old')});"
+        add = f"{into}(rowid, {column_list}) VALUES ({self._qualify_columns('new')});"
+        drop = f"{into}({self.index}, rowid, {column_list}) VALUES ('delete', {self._qualify_columns('old')});"
         for event, work in (("INSERT", add), ("DELETE", drop), ("UPDATE", f"{drop} {add}")):
             name = f"{self.index}_{event.lower()}"
             yield name, f"CREATE TRIGGER {name} AFTER {event} ON {self.table} BEGIN {work} END"
@@ -61,10 +61,10 @@ def ensure_indexes(connection: sqlite3.Connection) -> None:
     rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
     have = dict(rows.fetchall())
     for indexed in ALL_INDEXES:
-        wanted = dict(indexed.build_definitions())
-        if any(have.get(name) != sql for name, sql in wanted.items()):
+        wanted_definitions = dict(indexed.build_definitions())
+        if any(have.get(name) != sql for name, sql in wanted_definitions.items()):
             with suppress(sqlite3.OperationalError):
-                _create_index(connection, indexed, wanted)
+                _create_index(connection, indexed, wanted_definitions)
 
 
 def _create_index(connection: sqlite3.Connection, indexed: IndexedTable, wanted: dict[str, str]) -> None:

@@ -106,8 +106,8 @@ async def find_begun_run(db: Database, run: str) -> BegunRun | None:
         "SELECT * FROM runs_begun WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run, f"{run}%")
     )
     exact = [r for r in rows if r["id"] == run]
-    matching = exact or (rows if len(rows) == 1 else [])
-    return _parse_begun_run(matching[0]) if matching else None
+    matching_rows = exact or (rows if len(rows) == 1 else [])
+    return _parse_begun_run(matching_rows[0]) if matching_rows else None
 
 
 async def list_injections(db: Database, run: BegunRun, until: float = 1e12) -> list[Injection]:
@@ -121,8 +121,8 @@ async def list_injections(db: Database, run: BegunRun, until: float = 1e12) -> l
         (run.place.lab, run.place.owner, run.began_wall, until),
     )
     journal = Journal(db, run.place.lab)
-    journalled = [await journal.get(r["id"]) for r in rows]
-    return [i for i in journalled if i is not None]
+    injections = [await journal.get(r["id"]) for r in rows]
+    return [i for i in injections if i is not None]
 
 
 def _parse_begun_run(row: Row) -> BegunRun:

@@ -70,26 +70,32 @@ async def record_incident(db: Database, who: str, s: IncidentSnapshot) -> str:
         old = _find_newest(connection, s)
         if old is None:
             return _open_ticket(connection, who, s, (evidence, diagnosis))
-        recurred = _is_next_occurrence(old, s.began_wall)
-        if recurred:
-            resolved = old["state"] == TicketState.RESOLVED
-            state = TicketState.OPEN if resolved else TicketState(old["state"])
+        has_recurred = _is_next_occurrence(old, s.began_wall)
+        if has_recurred:
+            is_resolved = old["state"] == TicketState.RESOLVED
+            state = TicketState.OPEN if is_resolved else TicketState(old["state"])
             connection.execute(
                 "UPDATE tickets SET count = count + 1, began_wall = ?, over_wall = NULL, state = ?, severity = ?,"
                 " injection = '', run = '' WHERE id = ?",
                 (s.began_wall, state, s.severity, old["id"]),
             )
             message = f"occurrence {old['count'] + 1}"
-            _add_entry(connection, old["id"], who, "reopened" if resolved else "back", message, s.began_wall)
-        severity = s.severity if recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
-        more = recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
+            _add_entry(connection, old["id"], who, "reopened" if is_resolved else "back", message, s.began_wall)
+        severity = s.severity if has_recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
+        has_more_evidence = (
+            has_recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
+        )
         connection.execute(
             "UPDATE tickets SET last_wall = max(last_wall, ?), severity = ?, evidence = ?, diagnosis = ?, record = ?"
             " WHERE id = ?",
             (
                 s.now_wall,
                 severity,
-                *((evidence, diagnosis, s.record) if more else (old["evidence"], old["diagnosis"], old["record"])),
+                *(
+                    (evidence, diagnosis, s.record)
+                    if has_more_evidence
+                    else (old["evidence"], old["diagnosis"], old["record"])
+                ),
                 old["id"],
             ),
         )
@@ -112,12 +118,12 @@ async def record_end(db: Database, who: str, ticket: str, at_wall: float, why: s
         old = _find_row(connection, ticket)
         if old is None or old["over_wall"] is not None:
             return  # another console has already recorded the end
-        held = old["state"] == TicketState.HELD
+        is_held = old["state"] == TicketState.HELD
         connection.execute(
             "UPDATE tickets SET over_wall = ?, last_wall = max(last_wall, ?), state = ? WHERE id = ?",
-            (at_wall, at_wall, old["state"] if held else TicketState.RESOLVED, ticket),
+            (at_wall, at_wall, old["state"] if is_held else TicketState.RESOLVED, ticket),
         )
-        _add_entry(connection, ticket, who, "over", f"{why}; held" if held else why, at_wall)
+        _add_entry(connection, ticket, who, "over", f"{why}; held" if is_held else why, at_wall)
 
     await db.transact(write_end)
 
@@ -187,9 +193,9 @@ async def apply_act(db: Database, who: str, ticket: str, what: TicketAct, text: 
         _add_entry(connection, old["id"], who, what.value if state is None else state.value, text)
         return _find_row(connection, old["id"])
 
-    moved = await db.transact(change_state)
-    assert moved is not None, "it was there a moment ago, in the same transaction"
-    return _parse_ticket(moved)
+    result = await db.transact(change_state)
+    assert result is not None, "it was there a moment ago, in the same transaction"
+    return _parse_ticket(result)
 
 
 async def list_tickets(db: Database, lab: str = "", *, unresolved: bool = False, most: int = 500) -> list[Ticket]:

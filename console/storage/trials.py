@@ -50,7 +50,7 @@ async def list_results(db: Database, most: int) -> dict[str, list[TrialResult]]:
         " (PARTITION BY scenario ORDER BY trial DESC) AS back FROM trials) WHERE back <= ? ORDER BY trial",
         (most,),
     )
-    found: dict[str, list[TrialResult]] = {}
+    results: dict[str, list[TrialResult]] = {}
     for row in rows:
-        found.setdefault(row["scenario"], []).append(TrialResult(*row))
-    return found
+        results.setdefault(row["scenario"], []).append(TrialResult(*row))
+    return results

@@ -38,8 +38,8 @@ async def record_watched_time(db: Database, w: WatchedTime) -> None:
 async def list_watched_times(db: Database, since: float, until: float, modes: Sequence[str]) -> list[WatchedTime]:
     """Return the watched periods that overlap a time span. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM watched WHERE until_wall > ? AND began_wall < ?", (since, until))
-    found = [WatchedTime(r[0], r[1], r[2], tuple(json.loads(r[3])), r[4], r[5]) for r in rows]
-    return [w for w in found if w.mode in modes]
+    watched_times = [WatchedTime(r[0], r[1], r[2], tuple(json.loads(r[3])), r[4], r[5]) for r in rows]
+    return [w for w in watched_times if w.mode in modes]
 
 
 @dataclass(frozen=True, slots=True)

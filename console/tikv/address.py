@@ -39,14 +39,14 @@ class Reachable(Protocol):
 
 def split_address(address: str) -> tuple[str, int | None]:
     """Return host and port of `host:port`, a URL, `[v6]:port` or a bare host; the port is None if there is none."""
-    rest = address.split("://", 1)[-1].split("/", 1)[0].rpartition("@")[2]
-    if rest.startswith("["):
-        host, _, port = rest[1:].partition("]")
+    host_and_port = address.split("://", 1)[-1].split("/", 1)[0].rpartition("@")[2]
+    if host_and_port.startswith("["):
+        host, _, port = host_and_port[1:].partition("]")
         port = port.removeprefix(":")
-    elif rest.count(":") == 1:
-        host, _, port = rest.partition(":")
+    elif host_and_port.count(":") == 1:
+        host, _, port = host_and_port.partition(":")
     else:
-        host = rest
+        host = host_and_port
         port = ""
     return host, int(port) if port.isdecimal() and len(port) <= 5 else None
 
@@ -93,8 +93,10 @@ class AddressBook:
         """
         host, port = split_address(address)
         exact = self._at.get(join_address(host, port), ()) if port is not None else ()
-        hosted = self._at.get(host, ()) or ((not is_ip_address(host) and self._at.get(host.partition(".")[0])) or ())
-        return next(iter(exact), None) or (next(iter(hosted)) if len(hosted) == 1 else None)
+        hosted_components = self._at.get(host, ()) or (
+            (not is_ip_address(host) and self._at.get(host.partition(".")[0])) or ()
+        )
+        return next(iter(exact), None) or (next(iter(hosted_components)) if len(hosted_components) == 1 else None)
 
     def resolve_component(self, address: str) -> str:
         """Return the component at an address, else a name made from the address itself."""

@@ -56,8 +56,8 @@ class ClusterIdentity:
     async def prove(self) -> None:
         """Ask PD for its id. Raises ClusterReplacedError, and PlatformError if PD does not tell it."""
         self.raise_if_replaced()
-        if self.cluster_id and (found := await request_cluster_id(self._pd)) != self.cluster_id:
-            self._note_other_id(found)
+        if self.cluster_id and (found_id := await request_cluster_id(self._pd)) != self.cluster_id:
+            self._note_other_id(found_id)
             self.raise_if_replaced()
 
     async def refute(self) -> None:
@@ -87,11 +87,11 @@ class ClusterIdentity:
         """Cancel a block as soon as any user of this identity finds another cluster. Raises ClusterReplacedError."""
         try:
             async with asyncio.timeout(None) as scope:
-                watching = asyncio.create_task(self._expire_on_replacement(scope))
+                watching_task = asyncio.create_task(self._expire_on_replacement(scope))
                 try:
                     yield
                 finally:
-                    watching.cancel()
+                    watching_task.cancel()
         except TimeoutError:
             self.raise_if_replaced()
             raise

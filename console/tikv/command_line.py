@@ -49,16 +49,16 @@ def find_program_role(image: str, command: Sequence[str]) -> Role:
     """Return the role of the program that runs, else of the image."""
     for number, word in enumerate(command):
         role = _ROLE_BY_PROGRAM.get(word.rsplit("/", 1)[-1])
-        following = command[number + 1 : number + 3]
-        if role in (Role.TICDC, Role.TIFLASH) and "server" not in following:
-            if following and following[0] in _TOOL_COMMANDS:
+        following_words = command[number + 1 : number + 3]
+        if role in (Role.TICDC, Role.TIFLASH) and "server" not in following_words:
+            if following_words and following_words[0] in _TOOL_COMMANDS:
                 return Role.OTHER
             if number == 0:
                 return role
         elif role is not None:
-            return Role.OTHER if _is_microservice(following) else role
-    named = _IMAGE_PATTERN.search(image)
-    return _ROLE_BY_IMAGE[named[1]] if named else Role.OTHER
+            return Role.OTHER if _is_microservice(following_words) else role
+    match = _IMAGE_PATTERN.search(image)
+    return _ROLE_BY_IMAGE[match[1]] if match else Role.OTHER
 
 
 def _is_microservice(words: Sequence[str]) -> bool:
@@ -83,20 +83,22 @@ def read_flags(command: Sequence[str]) -> dict[str, str]:
 
 def list_advertised_addresses(command: Sequence[str]) -> tuple[str, ...]:
     """Return `host:port` of all advertised addresses, and of bound addresses that name a host."""
-    given = read_flags(command)
-    found: list[str] = []
+    flags = read_flags(command)
+    addresses: list[str] = []
     for flag in (*_ADVERTISING_FLAGS, *_BINDING_FLAGS):
-        for value in given.get(flag, "").split(","):
+        for value in flags.get(flag, "").split(","):
             host, port = split_address(value)
             if value and host not in _ANY_HOST and "$" not in value:
-                found.append(join_address(host, STORE_PORT if port is None and flag == "--advertise-addr" else port))
-    return tuple(dict.fromkeys(found))
+                addresses.append(
+                    join_address(host, STORE_PORT if port is None and flag == "--advertise-addr" else port)
+                )
+    return tuple(dict.fromkeys(addresses))
 
 
 def find_bound_port(command: Sequence[str], flag: str) -> int | None:
     """Return the port that a flag binds to; None if the command line does not name one."""
-    given = read_flags(command)
-    value = given.get(flag) or given.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # Go takes both
+    flags = read_flags(command)
+    value = flags.get(flag) or flags.get(flag[1:] if flag.startswith("--") else f"-{flag}", "")  # Go takes both
     if flag and value:
         return split_address(f":{value}" if value.isdecimal() else value)[1]
     return None

@@ -76,15 +76,15 @@ def find_closing_words(lines: Sequence[str]) -> CrashLog | None:
     fatal = [number for number, line in enumerate(lines) if _is_fatal(line) and not _is_survived(lines, number)]
     if not fatal:
         return _find_dump_without_reason(lines)
-    if logged := [number for number in fatal if not _RUNTIME_END.match(lines[number])]:
-        return _read_crash(lines, logged[0])
+    if logged_indexes := [number for number in fatal if not _RUNTIME_END.match(lines[number])]:
+        return _read_crash(lines, logged_indexes[0])
     # A line of a runtime has no time, so it counts only at the end. The line after it may be the message.
-    found = fatal.pop()
-    if not all(_TRACE_LINE.match(line) for line in lines[found + 2 :]):
+    fatal_index = fatal.pop()
+    if not all(_TRACE_LINE.match(line) for line in lines[fatal_index + 2 :]):
         return None
-    while fatal and _is_same_end(lines, fatal[-1], found):
-        found = fatal.pop()
-    return _read_crash(lines, found)
+    while fatal and _is_same_end(lines, fatal[-1], fatal_index):
+        fatal_index = fatal.pop()
+    return _read_crash(lines, fatal_index)
 
 
 def find_shutdown(lines: Sequence[str]) -> Shutdown | None:
@@ -105,16 +105,16 @@ async def read_logged_end(
 
     Go writes its reason before the dump of all goroutines, so more is read while the output begins inside that dump.
     """
-    found = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
+    logged_end = await asyncio.to_thread(find, await read_lines(caps.LAST_OUTPUT))
     for cap in caps.LONG_DUMPS:
-        if not isinstance(found, CrashLog) or found.message != DUMP_WITHOUT_REASON:
+        if not isinstance(logged_end, CrashLog) or logged_end.message != DUMP_WITHOUT_REASON:
             break
         try:
-            found = await asyncio.to_thread(find, await read_lines(cap))
+            logged_end = await asyncio.to_thread(find, await read_lines(cap))
         except PlatformError as error:
             LOG.warning("the beginning of a dump of goroutines cannot be read: %s", error)
             break
-    return found
+    return logged_end
 
 
 def select_last_run(lines: Sequence[str]) -> Sequence[str]:
@@ -229,25 +229,25 @@ def _unquote(value: str) -> str:
 
 def _join_message(fields: dict[str, str]) -> str:
     message = fields.get("message") or "it logged a fatal error"
-    if wrapped := _WRAPPED_ERROR.search(message[: caps.MAX_TEXT_LENGTH]):
-        return wrapped[1]
+    if wrapped_match := _WRAPPED_ERROR.search(message[: caps.MAX_TEXT_LENGTH]):
+        return wrapped_match[1]
     cause = fields.get("error") or fields.get("err") or fields.get("recover")
     return f"{message}: {cause}" if cause else message
 
 
 def _read_runtime_end(line: str, trace: Sequence[str]) -> tuple[str, str]:
     """Return the message and the place of an end that a runtime has written."""
-    found = _RUNTIME_END.match(line)
-    following = trace[0].strip() if trace else ""
-    if found is None:
+    match = _RUNTIME_END.match(line)
+    next_line = trace[0].strip() if trace else ""
+    if match is None:
         return DUMP_WITHOUT_REASON, ""
-    if found["place"]:
-        return following or "it panicked", found["place"]
-    if found["old_place"]:
-        return found["old_message"], found["old_place"]
-    if following.startswith("what():"):
-        return following.removeprefix("what():"), ""
-    message = (found["message"] or line).removesuffix(" [recovered]")
+    if match["place"]:
+        return next_line or "it panicked", match["place"]
+    if match["old_place"]:
+        return match["old_message"], match["old_place"]
+    if next_line.startswith("what():"):
+        return next_line.removeprefix("what():"), ""
+    message = (match["message"] or line).removesuffix(" [recovered]")
     return message, _find_go_frame(trace)
 
 

@@ -87,8 +87,8 @@ def guess_role(service: str) -> Role:
     """Return the role that a service name suggests."""
     if _LOAD_SERVICE.match(service) or service == "go-ycsb":
         return Role.LOAD
-    named = _FAMILY_SERVICE.match(service)
-    return ROLE_BY_FAMILY[named[1]] if named else Role.OTHER
+    match = _FAMILY_SERVICE.match(service)
+    return ROLE_BY_FAMILY[match[1]] if match else Role.OTHER
 
 
 def find_role(cluster: Cluster, component: str) -> Role:

@@ -41,10 +41,10 @@ def _require_list(value: Any) -> list[Any]:
 def reduce_stores(body: Any) -> list[dict[str, Any]]:
     """Reduce `/stores` to `[{id, addr, state, last_heartbeat, leaders, regions, slow_score, ...}]` in PD's order."""
     rows = []
-    listed = _require_list(_require_mapping(body).get("stores") or [])
-    if len(listed) > caps.MAX_STORES:
-        raise AnswerError(f"{len(listed):,} stores; at most {caps.MAX_STORES:,} can be followed")
-    for item in listed:
+    entries = _require_list(_require_mapping(body).get("stores") or [])
+    if len(entries) > caps.MAX_STORES:
+        raise AnswerError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} can be followed")
+    for item in entries:
         store = _require_mapping(_require_mapping(item).get("store"))
         status = _require_mapping(item.get("status") or {})
         rows.append(
@@ -73,8 +73,8 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
 
 def _reduce_network_scores(value: Any) -> dict[str, int]:
     """Return the slow scores of a store's links by the id of the other store, without the healthy ones."""
-    found = value if isinstance(value, Mapping) else {}
-    scores = {str(peer): parse_whole(score) for peer, score in list(found.items())[: caps.MAX_STORES]}
+    mapping = value if isinstance(value, Mapping) else {}
+    scores = {str(peer): parse_whole(score) for peer, score in list(mapping.items())[: caps.MAX_STORES]}
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
 
 
@@ -87,10 +87,10 @@ def _read_zone(store: Mapping[str, Any]) -> dict[str, str]:
 def _read_engine(store: Mapping[str, Any]) -> str | None:
     """Return `tiflash` for a columnar replica, None for TiKV; TiDB's components set this label, also as
     `tiflash_compute` and `tikv`."""
-    named = next((x.get("value") for x in _read_labels(store) if x.get("key") == "engine"), None)
-    if not named or named == "tikv":
+    engine = next((x.get("value") for x in _read_labels(store) if x.get("key") == "engine"), None)
+    if not engine or engine == "tikv":
         return None
-    return "tiflash" if str(named).startswith("tiflash") else str(named)[:40]
+    return "tiflash" if str(engine).startswith("tiflash") else str(engine)[:40]
 
 
 def _read_labels(store: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -108,11 +108,11 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
         stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
         return stays, parse_whole(row.get("last_heartbeat")) or 0
 
-    placed = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
-    if len({row["addr"] for row in placed}) == len(placed):
+    addressed_rows = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
+    if len({row["addr"] for row in addressed_rows}) == len(addressed_rows):
         return set()
-    present = {row["addr"]: row for row in sorted(placed, key=rank)}
-    return {row["id"] for row in placed if rank(row) < rank(present[row["addr"]])}
+    present = {row["addr"]: row for row in sorted(addressed_rows, key=rank)}
+    return {row["id"] for row in addressed_rows if rank(row) < rank(present[row["addr"]])}
 
 
 def reduce_members(body: Any) -> dict[str, Any]:
@@ -146,10 +146,10 @@ def reduce_leader(body: Any) -> dict[str, Any] | None:
 def reduce_etcd(body: Any) -> dict[str, Any]:
     """Reduce `/v3/maintenance/status` to `{leader, term, applied}`; its numbers are strings."""
     answer = _require_mapping(body)
-    reduced = {"leader": str(answer.get("leader", "")), "term": parse_whole(answer.get("raftTerm")) or 0}
-    if applied := parse_whole(answer.get("raftAppliedIndex")):
-        reduced["applied"] = applied
-    return reduced
+    status = {"leader": str(answer.get("leader", "")), "term": parse_whole(answer.get("raftTerm")) or 0}
+    if applied_index := parse_whole(answer.get("raftAppliedIndex")):
+        status["applied"] = applied_index
+    return status
 
 
 def reduce_count(body: Any) -> int:
@@ -162,20 +162,20 @@ def map_healthy_voters(body: Any) -> dict[int, frozenset[int]]:
 
     Voters that are down or still catching up do not count for a majority.
     """
-    thin = {}
+    voters_by_region = {}
     for region in (_require_mapping(r) for r in _require_list(_require_mapping(body).get("regions") or [])):
-        behind = {
+        lagging_stores = {
             _read_store_id(_require_mapping(d).get("peer")) for d in _require_list(region.get("down_peers") or [])
         }
-        behind |= {_read_store_id(p) for p in _require_list(region.get("pending_peers") or [])}
+        lagging_stores |= {_read_store_id(p) for p in _require_list(region.get("pending_peers") or [])}
         voters = {
             _read_store_id(p)
             for p in _require_list(region.get("peers") or [])
             if not _require_mapping(p).get("is_learner")
         }
         if isinstance(region.get("id"), int):
-            thin[region["id"]] = frozenset(s for s in voters - behind if s is not None)
-    return thin
+            voters_by_region[region["id"]] = frozenset(s for s in voters - lagging_stores if s is not None)
+    return voters_by_region
 
 
 def _read_store_id(peer: Any) -> int | None:
@@ -267,8 +267,8 @@ def reduce_slow_stores(body: Any) -> dict[str, Any]:
 
 def reduce_evicting(body: Any) -> dict[str, Any]:
     """Reduce the configuration of the evict-leader scheduler to `{stores}`: the ids of the evicted stores."""
-    named = (parse_whole(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
-    return {"stores": sorted(store for store in named if store is not None)}
+    store_ids = (parse_whole(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
+    return {"stores": sorted(store for store in store_ids if store is not None)}
 
 
 def reduce_schedulers(body: Any) -> dict[str, Any]:
@@ -298,12 +298,12 @@ def reduce_flow(answer: Any) -> dict[int, float]:
 def reduce_labels(answer: Any) -> dict[int, dict[str, str]]:
     """Reduce `/stores` to the labels of each store by its id; empty for any other answer."""
     rows = answer.get("stores") if isinstance(answer, Mapping) else None
-    found: dict[int, dict[str, str]] = {}
+    labels_by_store: dict[int, dict[str, str]] = {}
     if isinstance(rows, list):
         for row in rows[: caps.MAX_STORES]:
             store = row.get("store") if isinstance(row, Mapping) else None
             if isinstance(store, Mapping) and isinstance(store.get("id"), int):
-                found[store["id"]] = {
+                labels_by_store[store["id"]] = {
                     str(x.get("key"))[:100]: str(x.get("value"))[:100] for x in _read_labels(store)[:50]
                 }
-    return found
+    return labels_by_store

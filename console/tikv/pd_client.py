@@ -172,8 +172,8 @@ class PdClient:
             answer = PdAnswer(member, error=error.name, message=str(error)[:200])
         except (OSError, ValueError) as error:
             answer = PdAnswer(member, error=type(error).__name__, message=str(error)[:200])
-        elapsed = round((time.perf_counter() - began) * 1000, 1)
-        return PdAnswer(member, answer.status, answer.body, answer.text, answer.error, answer.message, elapsed)
+        elapsed_ms = round((time.perf_counter() - began) * 1000, 1)
+        return PdAnswer(member, answer.status, answer.body, answer.text, answer.error, answer.message, elapsed_ms)
 
     async def _send_request(
         self,
@@ -189,8 +189,8 @@ class PdClient:
             method, url, body=body, headers=headers, deadline_s=deadline_s, name=name
         ) as response:
             content = await http_body.read_body(response, caps.PD_ANSWER, MAX_COUNT_BYTES if count_only else None)
-            found = _COUNT_PATTERN.match(content) if count_only and len(content) >= MAX_COUNT_BYTES else None
-            return response.status_code, found[0] + b"}" if found else content
+            match = _COUNT_PATTERN.match(content) if count_only and len(content) >= MAX_COUNT_BYTES else None
+            return response.status_code, match[0] + b"}" if match else content
 
     async def close(self) -> None:
         """Close the connections. Idempotent; the client can be used again."""
@@ -238,32 +238,32 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
     answers = await _request_members(client, urls)
     url_by_cluster = {read_cluster_id(body): url for url, body in reversed(answers.items()) if read_cluster_id(body)}
     if len(url_by_cluster) > 1:
-        named = " and ".join(reversed(url_by_cluster.values()))
-        raise ValueError(f"{named} belong to different clusters; name those of one")
-    listed = next(filter(None, map(_read_members, answers.values())), {})
-    names = {name for name, _ in listed.values()}
-    given: dict[str, str] = {}
+        named_urls = " and ".join(reversed(url_by_cluster.values()))
+        raise ValueError(f"{named_urls} belong to different clusters; name those of one")
+    listed_members = next(filter(None, map(_read_members, answers.values())), {})
+    names = {name for name, _ in listed_members.values()}
+    given_urls: dict[str, str] = {}
     proxies: list[str] = []
     for index, url in enumerate(urls):
-        if name := await _identify_member(client, url, listed):
-            given[name] = url
+        if name := await _identify_member(client, url, listed_members):
+            given_urls[name] = url
         elif _read_members(answers[url]):
             proxies.append(url)
         else:
             own_name = f"pd{index}"
-            given[_remove_credentials(url).partition("://")[2] if own_name in names else own_name] = url
+            given_urls[_remove_credentials(url).partition("://")[2] if own_name in names else own_name] = url
     scheme = urlsplit(urls[0]).scheme if urls else "http"
-    others = {n: u for n, u in listed.values() if n not in given and u.startswith(f"{scheme}://")}
+    other_urls = {n: u for n, u in listed_members.values() if n not in given_urls and u.startswith(f"{scheme}://")}
     # PD lists addresses of the cluster's own network, which may not be reachable from here. Unreachable members are not
     # polled; the other members report on them.
     pings = await asyncio.gather(
-        *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in others.items())
+        *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in other_urls.items())
     )
-    found = {a.member: others[a.member] for a in pings if a.status} | given
-    if proxies and not names & found.keys():  # whichever member it asks, the answers are the leader's
+    member_urls = {a.member: other_urls[a.member] for a in pings if a.status} | given_urls
+    if proxies and not names & member_urls.keys():  # whichever member it asks, the answers are the leader's
         leader = str(read_mapping(read_mapping(answers[proxies[0]]).get("leader")).get("name"))
-        found[leader if leader in names else min(names)] = proxies[0]
-    return found
+        member_urls[leader if leader in names else min(names)] = proxies[0]
+    return member_urls
 
 
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
@@ -281,12 +281,12 @@ async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tupl
     Args:
         listed: The name and the URL of each member, by its id.
     """
-    own = (await client.request_member(url, url, "POST", "/v3/maintenance/status", {})).body
-    member_id = str(read_mapping(read_mapping(own).get("header")).get("member_id"))
+    status = (await client.request_member(url, url, "POST", "/v3/maintenance/status", {})).body
+    member_id = str(read_mapping(read_mapping(status).get("header")).get("member_id"))
     if member_id in listed:
         return listed[member_id][0]
-    wanted = _spell_loopback(_remove_credentials(url))
-    return next((name for name, own_url in listed.values() if _spell_loopback(own_url) == wanted), None)
+    wanted_url = _spell_loopback(_remove_credentials(url))
+    return next((name for name, own_url in listed.values() if _spell_loopback(own_url) == wanted_url), None)
 
 
 def _spell_loopback(url: str) -> str:

@@ -135,26 +135,26 @@ def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapp
 
 def _list_ranges(rules: Sequence[_Rule]) -> list[frozenset[_Rule]]:
     """Return the rules that cover each range of keys between two ends of rules. Keys sort as their hex digits do."""
-    starting: dict[str, list[_Rule]] = {}
+    rules_by_start: dict[str, list[_Rule]] = {}
     ending: dict[str, list[_Rule]] = {}
     for rule in rules:
-        starting.setdefault(rule.start_key.lower(), []).append(rule)
+        rules_by_start.setdefault(rule.start_key.lower(), []).append(rule)
         if rule.end_key:
             ending.setdefault(rule.end_key.lower(), []).append(rule)
-    covering: set[_Rule] = set()
+    covering_rules: set[_Rule] = set()
     ranges = []
-    for key in sorted(starting.keys() | ending.keys()):
-        covering.update(starting.get(key, ()))
-        covering.difference_update(ending.get(key, ()))
-        ranges.append(frozenset(covering))
+    for key in sorted(rules_by_start.keys() | ending.keys()):
+        covering_rules.update(rules_by_start.get(key, ()))
+        covering_rules.difference_update(ending.get(key, ()))
+        ranges.append(frozenset(covering_rules))
     return ranges
 
 
 def _select_rules(covering: Collection[_Rule], groups: Mapping[str, _Group]) -> list[_Rule]:
     """Return those of the rules of one range that no other overrides."""
-    ordered = sorted(covering, key=lambda rule: (groups[rule.group_id].index, rule.group_id, rule.index, rule.id))
+    ordered_rules = sorted(covering, key=lambda rule: (groups[rule.group_id].index, rule.group_id, rule.index, rule.id))
     selected: list[_Rule] = []
-    for group_id, members in groupby(ordered, key=lambda rule: rule.group_id):
+    for group_id, members in groupby(ordered_rules, key=lambda rule: rule.group_id):
         of_group: list[_Rule] = []
         for rule in members:
             of_group = [rule] if rule.override else [*of_group, rule]
@@ -166,6 +166,6 @@ def _build_layout(rules: Sequence[_Rule], labels: Mapping[str, Mapping[str, str]
     voter_rules = []
     for rule in rules:
         if rule.role != "learner":
-            excluded = frozenset(store for store, own_labels in labels.items() if not rule.admits(own_labels))
-            voter_rules.append(VoterRule(rule.count, excluded))
+            excluded_stores = frozenset(store for store, own_labels in labels.items() if not rule.admits(own_labels))
+            voter_rules.append(VoterRule(rule.count, excluded_stores))
     return VoterLayout(tuple(voter_rules))

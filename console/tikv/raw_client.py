@@ -196,8 +196,8 @@ class RawClient:
     async def delete(self, keys: list[bytes]) -> RawResult:
         """Delete those of the sorted keys that are in the region of the first."""
         region = await self.find_region(keys[0])
-        inside = [key for key in keys if region is not None and region.holds(key)]
-        return (await self._call("RawBatchDelete", keys[0], {"keys": inside, "for_cas": True}, region=region))[0]
+        region_keys = [key for key in keys if region is not None and region.holds(key)]
+        return (await self._call("RawBatchDelete", keys[0], {"keys": region_keys, "for_cas": True}, region=region))[0]
 
     async def close(self) -> None:
         """Close all connections."""
@@ -224,9 +224,9 @@ class RawClient:
         region = await ask_region(self._pd, key)
         if region is None:
             return None
-        known = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
-        if known is not None:  # the stores know their leader sooner than PD
-            return known
+        known_region = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)
+        if known_region is not None:  # the stores know their leader sooner than PD
+            return known_region
         try:
             await self._identity.prove()
         except PlatformError:
@@ -314,8 +314,8 @@ def _add_value(result: RawResult, answer: Any) -> RawResult:
 
 
 def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:
-    if (hinted := refusal.not_leader.leader.store_id) in region.peers and hinted != store:
-        region.leader = hinted
+    if (hinted_store := refusal.not_leader.leader.store_id) in region.peers and hinted_store != store:
+        region.leader = hinted_store
     else:
         _try_next_peer(region, store)
     outcome = OperationOutcome.NOT_DONE if any(map(refusal.HasField, _REFUSING_ERRORS)) else OperationOutcome.UNKNOWN

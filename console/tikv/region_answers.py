@@ -28,7 +28,7 @@ def reduce_region(body: Any) -> dict[str, Any]:
     """Reduce one region to `{id, start, end, leader, voters, learners, pending, down, size_mb}`, without empty ones."""
     region = read_mapping(body)
     peers = _list_objects(region.get("peers"), caps.MAX_PEERS)
-    down = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
+    down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
     row = {
         "id": parse_whole(region.get("id")),
         "start": str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS],
@@ -37,7 +37,7 @@ def reduce_region(body: Any) -> dict[str, Any]:
         "voters": _list_stores([p for p in peers if not is_learner(p)]),
         "learners": _list_stores([p for p in peers if is_learner(p)]),
         "pending": _list_stores(_list_objects(region.get("pending_peers"), caps.MAX_PEERS)),
-        "down": _list_stores(down),
+        "down": _list_stores(down_peers),
         "size_mb": parse_whole(region.get("approximate_size")),
     }
     return {name: value for name, value in row.items() if value}
@@ -73,8 +73,8 @@ def map_operators(body: Any) -> dict[int, str]:
 
     Raises AnswerError.
     """
-    found = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
-    return {int(match[1]): text.partition(" (kind:")[0] for match, text in found if match}
+    matches = ((_OPERATOR_REGION.search(text), text) for text in reduce_operators(body))
+    return {int(match[1]): text.partition(" (kind:")[0] for match, text in matches if match}
 
 
 def format_key(digits: str) -> str:

@@ -57,8 +57,8 @@ def parse_region(body: Any) -> RegionRoute | None:
     """Return the route in PD's description of a region; None if it has none. Learners, as of TiFlash, are left out."""
     row = read_mapping(body)
     voters = (peer for peer in map(read_mapping, read_list(row.get("peers"))) if not is_learner(peer))
-    listed = ((peer.get("store_id"), peer.get("id")) for peer in voters)
-    peers: dict[Any, Any] = {store: peer for store, peer in listed if _is_id(store) and _is_id(peer)}
+    peer_ids = ((peer.get("store_id"), peer.get("id")) for peer in voters)
+    peers: dict[Any, Any] = {store: peer for store, peer in peer_ids if _is_id(store) and _is_id(peer)}
     epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
     leader = parse_whole(read_mapping(row.get("leader")).get("store_id")) or 0
     with contextlib.suppress(ValueError):

@@ -43,9 +43,9 @@ def is_ending_fault(kind: str) -> bool:
 def list_wordless_ends(cluster: Cluster, incidents: Iterable[Incident]) -> Iterator[tuple[str, float, Finding]]:
     """Yield the component, the time and the finding of each end of a server that left no crash log."""
     for incident in incidents:
-        reported = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
+        reported_components = {f.component for f in incident.findings if f.symptom is Symptom.CRASHED}
         for end in incident.facts:
-            if end.symptom is not Symptom.EXITED or end.component is None or end.component in reported:
+            if end.symptom is not Symptom.EXITED or end.component is None or end.component in reported_components:
                 continue
             if find_role(cluster, end.component) in SERVER_ROLES:
                 # A finding that came again has the name and the exit code of its latest time.

@@ -41,17 +41,17 @@ class IntervalRow:
 
 def parse_interval(line: str) -> IntervalRow | None:
     """Return the figures of a line; None if it holds none of an interval."""
-    if (found := _SYSBENCH_LINE.match(line)) is not None:
-        elapsed, ops, errors = (_read_figure(text or "0") for text in found.groups())
+    if (match := _SYSBENCH_LINE.match(line)) is not None:
+        elapsed, ops, errors = (_read_figure(text or "0") for text in match.groups())
         return IntervalRow(ops, errors, elapsed_s=elapsed)
-    if (found := _GO_TPC_LINE.match(line)) is not None:
-        seconds, count, mean_ms = (_read_figure(text) for text in found.groups()[1:])
+    if (match := _GO_TPC_LINE.match(line)) is not None:
+        seconds, count, mean_ms = (_read_figure(text) for text in match.groups()[1:])
         rate = count / seconds if seconds > 0 else 0.0
-        if found[1].endswith(_ERROR_SUFFIX):
+        if match[1].endswith(_ERROR_SUFFIX):
             return IntervalRow(0.0, rate, seconds)
         return IntervalRow(rate, seconds=seconds, mean_ms=mean_ms if count else None)
-    if "operations;" in line and (found := _JAVA_LINE.search(line)) is not None:
-        return _build_java_row(_read_figure(found[1]), _read_java_decimal(found[2] or "0"), found[3])
+    if "operations;" in line and (match := _JAVA_LINE.search(line)) is not None:
+        return _build_java_row(_read_figure(match[1]), _read_java_decimal(match[2] or "0"), match[3])
     return None
 
 
@@ -61,9 +61,9 @@ def _build_java_row(elapsed_s: float, rate: float, operations: str) -> IntervalR
     figures = [f for f in figures if f[0] != "CLEANUP"]
     good = [(count, avg_us) for name, count, avg_us in figures if _JAVA_FAILURE not in name]
     total = sum(count for _, count, _ in figures)
-    succeeded = sum(count for count, _ in good)
-    share = succeeded / total if total else 1.0
-    mean_ms = sum(count * avg_us for count, avg_us in good) / succeeded / 1000 if succeeded else None
+    succeeded_count = sum(count for count, _ in good)
+    share = succeeded_count / total if total else 1.0
+    mean_ms = sum(count * avg_us for count, avg_us in good) / succeeded_count / 1000 if succeeded_count else None
     return IntervalRow(rate * share, rate * (1 - share), elapsed_s=elapsed_s, mean_ms=mean_ms)
 
 
@@ -144,13 +144,13 @@ def _parse_json(line: str) -> tuple[SummaryRow, ...]:
         items = json_text.decode_json(line, caps.EVENT_LINE)
     except ValueError:
         return ()
-    found: list[SummaryRow] = []
+    rows: list[SummaryRow] = []
     if isinstance(items, list):
         for item in items[:MAX_ROWS]:
             if isinstance(item, Mapping):
                 fields = {str(k).lower(): v for k, v in item.items()}
-                found += _wrap_row(_build_row(str(fields.get("operation", "")), fields))
-    return tuple(found)
+                rows += _wrap_row(_build_row(str(fields.get("operation", "")), fields))
+    return tuple(rows)
 
 
 def _parse_table(cells: Sequence[str]) -> tuple[SummaryRow, ...] | None:

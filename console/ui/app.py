@@ -58,10 +58,10 @@ CORE_SCREENS = {
 
 def describe_new_incident(before: View, view: View) -> str:
     """Describe a new incident that is more than informative, or return an empty text."""
-    known = {i.id for i in before.incidents}
+    known_ids = {i.id for i in before.incidents}
     for incident in view.incidents:
         verdict = view.verdicts.get(incident.id)
-        if incident.id not in known and verdict is not None and verdict.severity != "info":
+        if incident.id not in known_ids and verdict is not None and verdict.severity != "info":
             return f"{verdict.fault} of {incident.component or 'the cluster'}"
     return ""
 

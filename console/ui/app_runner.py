@@ -116,17 +116,17 @@ def _redirect_to_null(ttys: list[int]) -> None:
 def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]:
     """Report errors of the terminal instead of raising them, as long as the context is open."""
     plain = sys.stderr
-    own = sys.__stderr__
-    if own is None:
+    real_stderr = sys.__stderr__
+    if real_stderr is None:
         yield
         return
-    wrapped = cast(Any, TolerantStream(own, report_loss))
-    sys.stderr = sys.__stderr__ = wrapped  # type: ignore[misc]
+    wrapped_stream = cast(Any, TolerantStream(real_stderr, report_loss))
+    sys.stderr = sys.__stderr__ = wrapped_stream  # type: ignore[misc]
     try:
         yield
     finally:
         sys.stderr = plain
-        sys.__stderr__ = own  # type: ignore[misc]
+        sys.__stderr__ = real_stderr  # type: ignore[misc]
 
 
 async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: tuple[int, int]) -> int:

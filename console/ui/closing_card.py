@@ -141,8 +141,8 @@ class ClosingCard:
         """Return the table of faults and that of other incidents, if they have rows."""
         faults = Table(_FAULT_TITLES, [self._build_fault_row(timer) for timer in self._faults.values()])
         if self._fault_count > 1:
-            numbered = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
-            faults = Table(("#", *faults.titles), numbered)
+            numbered_rows = [(str(number), *row) for number, row in zip(self._faults, faults.rows, strict=True)]
+            faults = Table(("#", *faults.titles), numbered_rows)
         outcomes = (build_outcome(timer, self._view) for timer in self._incidents)
         incidents = [(self._hide_names(outcome.title), _describe_clients(outcome)) for outcome in outcomes]
         return [table for table in (faults, Table(_INCIDENT_TITLES, incidents)) if table.rows]
@@ -150,8 +150,14 @@ class ClosingCard:
     def _build_fault_row(self, timer: Timer) -> tuple[str, ...]:
         outcome = build_outcome(timer, self._view)
         title = self._hide_names(outcome.title)
-        lasted = "not over" if timer.ended is None else format_duration(timer.ended - timer.zero)
-        return title, lasted, _describe_detection(outcome), _describe_notice(outcome, timer), _describe_clients(outcome)
+        duration_text = "not over" if timer.ended is None else format_duration(timer.ended - timer.zero)
+        return (
+            title,
+            duration_text,
+            _describe_detection(outcome),
+            _describe_notice(outcome, timer),
+            _describe_clients(outcome),
+        )
 
     def _list_facts(self) -> list[tuple[str, str]]:
         facts = [*self._list_check_facts(), *self._list_crash_facts()]
@@ -163,10 +169,10 @@ class ClosingCard:
         cluster = self._view.cluster
         incidents = self._view.incidents
         facts = [("crash", self._hide_names(crash.summary)) for crash in list_seen_crashes(cluster, incidents)]
-        ordered = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
-        if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered)):
+        ordered_incidents = {timer.incident for timer in self._view.timers if is_ending_fault(timer.kind)}
+        if names := list_possible_crashes(cluster, (each for each in incidents if each.id not in ordered_incidents)):
             facts.append(("crashes", self._hide_names(f"not excluded: {join_words(names)} {SILENT_END}")))
-        none_seen = "none beside the injected faults" if ordered else "none was seen"
+        none_seen = "none beside the injected faults" if ordered_incidents else "none was seen"
         return facts or [("crashes", none_seen if cluster.instances else "not visible from PD alone")]
 
     def _list_check_facts(self) -> list[tuple[str, str]]:
@@ -176,11 +182,11 @@ class ClosingCard:
         for check in checks:
             facts.append(("data", self._hide_names(format_analysis(check.analysis))))
             facts.append(("checked", f"{self._describe_coverage(check)}, {_describe_reads(check)}"))
-        unchecked = [
+        unchecked_numbers = [
             n for n, timer in self._faults.items() if not any(_is_partly_checked(check, timer) for check in checks)
         ]
-        if checks and unchecked:
-            facts.append(("unchecked", self._name_faults(unchecked)))
+        if checks and unchecked_numbers:
+            facts.append(("unchecked", self._name_faults(unchecked_numbers)))
         return facts or [("data", "not checked")]
 
     def _list_checks(self) -> list[CheckState]:
@@ -188,11 +194,13 @@ class ClosingCard:
         return [] if cluster.consistency is None else [*cluster.earlier_checks, cluster.consistency]
 
     def _describe_coverage(self, check: CheckState) -> str:
-        whole = [number for number, timer in self._faults.items() if _is_wholly_checked(check, timer)]
+        wholly_checked = [number for number, timer in self._faults.items() if _is_wholly_checked(check, timer)]
         partly = [
-            number for number, timer in self._faults.items() if _is_partly_checked(check, timer) and number not in whole
+            number
+            for number, timer in self._faults.items()
+            if _is_partly_checked(check, timer) and number not in wholly_checked
         ]
-        parts = [f"throughout {self._name_faults(whole)}"] if whole else []
+        parts = [f"throughout {self._name_faults(wholly_checked)}"] if wholly_checked else []
         if partly:
             parts.append(f"during a part of {self._name_faults(partly)}")
         return " and ".join(parts) or "during no fault"
@@ -223,12 +231,12 @@ class ClosingCard:
         if not series.intervals:
             return []
         axis = fit_time_axis(series.intervals, series.intervals[-1].t, columns - AXIS_WIDTH, math.inf)
-        what = "regions that served the console's own reads" if series.is_by_reads else "operations a second"
+        subject = "regions that served the console's own reads" if series.is_by_reads else "operations a second"
         if view.cluster.workload.by_stores and not series.is_by_reads:
-            what = "requests a second, by the servers' counters"
-        numbered = [(timer.zero, str(number)) for number, timer in self._faults.items()]
-        marks = numbered if self._fault_count > 1 else view.marks
-        lines = [EMPTY_LINE, line((what, "dim")), *draw_chart(series, marks, axis, rows)]
+            subject = "requests a second, by the servers' counters"
+        numbered_marks = [(timer.zero, str(number)) for number, timer in self._faults.items()]
+        marks = numbered_marks if self._fault_count > 1 else view.marks
+        lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, marks, axis, rows)]
         if (check := view.cluster.consistency) is not None:
             lines += [draw_check_line(check, axis), line(" " * AXIS_WIDTH, *draw_check_legend(check))]
         return lines
@@ -236,8 +244,8 @@ class ClosingCard:
 
 def _describe_detection(outcome: FaultOutcome) -> str:
     if outcome.detected_s is not None:
-        seen = format_seconds(outcome.detected_s)
-        return f"{seen}, {NOT_NAMED}" if outcome.is_unnamed else seen
+        detection_text = format_seconds(outcome.detected_s)
+        return f"{detection_text}, {NOT_NAMED}" if outcome.is_unnamed else detection_text
     if outcome.began_before_session:
         return "—"
     return "not yet" if outcome.is_in_force else "not seen"
@@ -298,8 +306,8 @@ def _draw_table(table: Table, columns: int) -> list[Line]:
         style = "dim" if row is table.titles else "strong"
         cells = ([text] if count_cells(text) <= n else wrap(text, n) for text, n in zip(row, widths, strict=True))
         for parts in zip_longest(*cells, fillvalue=""):
-            padded = (text + " " * (n - count_cells(text)) for text, n in zip(parts, widths, strict=True))
-            lines.append(line(((" " * COLUMN_GAP).join(padded), style)))
+            padded_cells = (text + " " * (n - count_cells(text)) for text, n in zip(parts, widths, strict=True))
+            lines.append(line(((" " * COLUMN_GAP).join(padded_cells), style)))
     return lines
 
 

@@ -69,8 +69,8 @@ def _find_fault(view: View, kind: str) -> Fault | None:
 
 
 def _suggest_correction(word: str, choices: Sequence[str]) -> str:
-    near = find_nearest(word, choices)
-    return f" — did you mean {near}?" if near else ""
+    nearest_name = find_nearest(word, choices)
+    return f" — did you mean {nearest_name}?" if nearest_name else ""
 
 
 # parsing
@@ -82,16 +82,16 @@ def parse_command(text: str, view: View) -> Command | Problem:
     if not words:
         return Problem("no command was entered")
     verb = words[0]
-    rest = words[1:]
+    arguments = words[1:]
     key = _find_command_key(verb)
-    is_chat_question = key is None or (verb == "logs" and len(rest) > 1)
-    if is_chat_question and (translated := _translate_chat_command(verb, " ".join(rest))):
-        return parse_command(translated, view)
+    is_chat_question = key is None or (verb == "logs" and len(arguments) > 1)
+    if is_chat_question and (translated_command := _translate_chat_command(verb, " ".join(arguments))):
+        return parse_command(translated_command, view)
     if key is None:
         return Problem(f"no command {verb}{_suggest_correction(verb, [k.verb for k in list_command_keys()])}")
     after = text.strip()[len(verb) :].strip()
     if verb == "inject":
-        return _parse_injection(rest, view)
+        return _parse_injection(arguments, view)
     if verb in ("seek", "speed"):
         return _parse_number(verb, after, key)
     if after and after not in WORDS_BY_VERB.get(verb, (after,)):
@@ -104,7 +104,7 @@ def parse_command(text: str, view: View) -> Command | Problem:
         return Problem("missing words; use: search WORDS")
     if verb in ("ask", "load"):
         return _parse_question(after) if verb == "ask" else _parse_load(after)
-    if rest and not key.usage:
+    if arguments and not key.usage:
         return Problem(f"{verb} takes no argument")
     return Command(verb, after)
 
@@ -115,9 +115,9 @@ def _translate_chat_command(word: str, text: str) -> str:
     verb = "kpi" if name == "stats" else name
     if verb != "logs" and _find_command_key(verb) is not None:  # in a chat, `logs` is a question to the advisor
         return f"{verb} {text}"
-    if (translated := load_extra("translate_command")(name, text)) is None:
+    if (translated_command := load_extra("translate_command")(name, text)) is None:
         return ""
-    mode, question = translated
+    mode, question = translated_command
     return f"ask @{mode} {question}" if mode else f"ask {question}"
 
 
@@ -243,18 +243,20 @@ def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str,
         return [(n, "") for n in list_targets(view, fault)]
     if fault is None:
         return []
-    given = {w.partition("=")[0] for w in before[2:]}
-    rest = [(f"{p.name}={p.default:g}", f"{p.unit}  {p.low:g} to {p.high:g}  {p.help}") for p in fault.params]
+    given_names = {w.partition("=")[0] for w in before[2:]}
+    parameter_choices = [
+        (f"{p.name}={p.default:g}", f"{p.unit}  {p.low:g} to {p.high:g}  {p.help}") for p in fault.params
+    ]
     seconds = [("60", "seconds until the fault ends by itself"), ("300", "")] if len(before) == 2 else []
-    return seconds + [r for r in rest if r[0].partition("=")[0] not in given]
+    return seconds + [r for r in parameter_choices if r[0].partition("=")[0] not in given_names]
 
 
 def _match_choices(word: str, head: str, choices: Sequence[tuple[str, str]]) -> list[Suggestion]:
     """Return the choices that begin with a word, then those that contain it."""
     low = word.lower()
     begin = [c for c in choices if c[0].lower().startswith(low)]
-    within = [c for c in choices if low in c[0].lower() and c not in begin]
-    return [Suggestion(head + name, name, hint) for name, hint in (*begin, *within)]
+    substring_matches = [c for c in choices if low in c[0].lower() and c not in begin]
+    return [Suggestion(head + name, name, hint) for name, hint in (*begin, *substring_matches)]
 
 
 def find_common_start(lines: Sequence[str]) -> str:

@@ -106,8 +106,8 @@ def shorten_number(value: float) -> str:
     """Format a number as `812`, `9.8k`, `12k` or `1.2M`."""
     for limit, unit in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if abs(value) >= limit * 0.9995:
-            scaled = value / limit
-            return f"{scaled:.0f}{unit}" if abs(scaled) >= 9.95 else f"{scaled:.1f}{unit}"
+            scaled_value = value / limit
+            return f"{scaled_value:.0f}{unit}" if abs(scaled_value) >= 9.95 else f"{scaled_value:.1f}{unit}"
     return f"{value:.0f}"
 
 
@@ -120,8 +120,8 @@ def format_bytes(n: float) -> str:
     """Format a number of bytes as `512M` or `1.2G`."""
     for limit, unit in ((1 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")):
         if n >= limit:
-            scaled = n / limit
-            return f"{scaled:.0f}{unit}" if scaled >= 9.95 else f"{scaled:.1f}{unit}"
+            scaled_value = n / limit
+            return f"{scaled_value:.0f}{unit}" if scaled_value >= 9.95 else f"{scaled_value:.1f}{unit}"
     return f"{n:.0f}B"
 
 

@@ -125,11 +125,11 @@ class IntentRunner:
 
     async def _wait_until_painted(self) -> None:
         """Wait until the terminal shows the last notice. A screen that closes meanwhile never reports that."""
-        painted = asyncio.Event()
-        self._app.call_after_refresh(painted.set)
+        painted_event = asyncio.Event()
+        self._app.call_after_refresh(painted_event.set)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PAINT_DEADLINE_S):
-                await painted.wait()
+                await painted_event.wait()
 
     def revert(self, injection: str) -> None:
         """Revert one injection."""

@@ -66,17 +66,17 @@ def arrange_accordion(columns: int, rows: int, open_pane: int) -> Places:
 def arrange_compact(columns: int, rows: int) -> Places:
     """Return the map beside the diagnosis, the chart under them, and one line each for faults, timer and timeline."""
     timeline = 1 if rows >= MIN_TIMELINE_ROWS else 0  # the caption of a demo takes its line
-    framed = rows - 2 - timeline
-    chart = max(MIN_OPEN_ROWS, round(framed * 0.37))
-    top = framed - chart
-    left = max(MIN_MAP_COLUMNS, round(columns * 0.55))
+    framed_rows = rows - 2 - timeline
+    chart = max(MIN_OPEN_ROWS, round(framed_rows * 0.37))
+    top = framed_rows - chart
+    left_columns = max(MIN_MAP_COLUMNS, round(columns * 0.55))
     return Places(
-        topology=Region(0, 0, left, top),
-        diagnosis=Region(left, 0, columns - left, top),
+        topology=Region(0, 0, left_columns, top),
+        diagnosis=Region(left_columns, 0, columns - left_columns, top),
         throughput=Region(0, top, columns, chart),
-        faults=Region(0, framed, columns, 1),
-        timer=Region(0, framed + 1, columns, 1),
-        timeline=Region(0, framed + 2, columns, timeline),
+        faults=Region(0, framed_rows, columns, 1),
+        timer=Region(0, framed_rows + 1, columns, 1),
+        timeline=Region(0, framed_rows + 2, columns, timeline),
     )
 
 
@@ -86,15 +86,15 @@ def arrange_wide(columns: int, rows: int) -> Places:
     chart = max(6, round(rows * 0.27))
     top = rows - chart - bottom
     timer = next((height for height, least_top in TIMER_ROWS if top >= least_top), LOW_TIMER_ROWS)
-    left = round(columns * 0.52)
-    right = columns - left
+    left_columns = round(columns * 0.52)
+    right = columns - left_columns
     return Places(
-        topology=Region(0, 0, left, top),
-        timer=Region(left, 0, right, timer),
-        diagnosis=Region(left, timer, right, top - timer),
+        topology=Region(0, 0, left_columns, top),
+        timer=Region(left_columns, 0, right, timer),
+        diagnosis=Region(left_columns, timer, right, top - timer),
         throughput=Region(0, top, columns, chart),
-        faults=Region(0, top + chart, left, bottom),
-        timeline=Region(left, top + chart, right, bottom),
+        faults=Region(0, top + chart, left_columns, bottom),
+        timeline=Region(left_columns, top + chart, right, bottom),
     )
 
 

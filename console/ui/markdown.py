@@ -63,11 +63,11 @@ def _wrap_lines(text: str, columns: int, style: str) -> list[Line]:
 
 
 def _render_list(tokens: Sequence[Token], columns: int) -> list[Line]:
-    ordered = tokens[0].type == "ordered_list_open"
+    is_ordered = tokens[0].type == "ordered_list_open"
     rows: list[Line] = []
     texts = [_read_inline_text(t) for t in tokens if t.type == "inline"]
     for n, text in enumerate(texts, 1):
-        mark = f"{n}. " if ordered else "· "
+        mark = f"{n}. " if is_ordered else "· "
         for m, part in enumerate(wrap(text, columns - len(mark))):
             rows.append(line((mark if m == 0 else " " * len(mark), "dim"), (part, "t")))
     return rows

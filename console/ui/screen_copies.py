@@ -49,5 +49,5 @@ def save_card(view: View, directory: Path) -> tuple[str, str]:
         page = ClosingCard(view).save(directory)
     except OSError as error:
         return (f"no card: {error.strerror or error} ({directory})", "bad")
-    where = f"{page.name} in the folder of screenshots" if view.is_presented else str(page)
-    return (f"saved {where}, and the picture beside it", "good")
+    location = f"{page.name} in the folder of screenshots" if view.is_presented else str(page)
+    return (f"saved {location}, and the picture beside it", "good")

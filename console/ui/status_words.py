@@ -128,8 +128,8 @@ def measure_staleness_s(view: View, source: SourceHealth) -> float | None:
     """Return the seconds since a source last answered if that is too long, or None if the source is fresh."""
     if view.starting or (view.mode is Mode.REPLAY and view.cluster.sparse):
         return None
-    seen = source.last_ok if source.last_ok is not None else source.since
-    silence = view.now - seen
+    seen_at = source.last_ok if source.last_ok is not None else source.since
+    silence = view.now - seen_at
     limit = max(5.0, 4 * (source.period_s or 1.0))
     if not source.ok and silence >= 1.0:
         return silence
@@ -143,8 +143,10 @@ def is_source_stale(view: View, prefix: str) -> bool:
     False if there is none.
     """
     sources = view.cluster.sources
-    matching = [sources[prefix]] if prefix in sources else [s for n, s in sources.items() if n.startswith(prefix)]
-    return bool(matching) and all(measure_staleness_s(view, s) is not None for s in matching)
+    matching_sources = (
+        [sources[prefix]] if prefix in sources else [s for n, s in sources.items() if n.startswith(prefix)]
+    )
+    return bool(matching_sources) and all(measure_staleness_s(view, s) is not None for s in matching_sources)
 
 
 def find_stalest_source(view: View, prefixes: tuple[str, ...]) -> tuple[SourceHealth, float] | None:

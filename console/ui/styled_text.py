@@ -87,14 +87,14 @@ def cut(spans: Line, limit: int) -> Line:
     if measure_width(spans) <= limit:
         return spans
     out: list[Span] = []
-    left = limit
+    remaining_cells = limit
     for text, style in spans:
         need = count_cells(text)
-        if need < left:
+        if need < remaining_cells:
             out.append((text, style))
-            left -= need
+            remaining_cells -= need
         else:
-            out.append((clip(text + " ", left), style))
+            out.append((clip(text + " ", remaining_cells), style))
             break
     return tuple(s for s in out if s[0])
 
@@ -120,20 +120,20 @@ def join_ends(left: Line, right: Line, size: int) -> Line:
 def join_parts(parts: Iterable[Line], size: int, separator: Span = (" · ", "faint")) -> Line:
     """Join parts, the most important first, and leave out those that do not fit; the first is cut between words."""
     out: list[Span] = []
-    used = 0
+    used_cells = 0
     gap = count_cells(separator[0])
     for part in parts:
         if not part:
             continue
         need = measure_width(part) + (gap if out else 0)
-        if used + need > size:
+        if used_cells + need > size:
             if not out:
                 return cut_words(part, size)
             break
         if out:
             out.append(separator)
         out.extend(part)
-        used += need
+        used_cells += need
     return tuple(out)
 
 
@@ -154,13 +154,13 @@ def fit_words(text: str, room: int, style: str = "t") -> Line:
 def cut_words(spans: Line, limit: int) -> Line:
     """Shorten the line to at most `limit` cells, between words."""
     out: list[Span] = []
-    left = limit
+    remaining_cells = limit
     for text, style in spans:
         need = count_cells(text)
-        if need > left:
-            return line(*out, *fit_words(text, left, style))
+        if need > remaining_cells:
+            return line(*out, *fit_words(text, remaining_cells, style))
         out.append((text, style))
-        left -= need
+        remaining_cells -= need
     return tuple(out)
 
 
@@ -185,12 +185,12 @@ def _wrap_paragraph(paragraph: str, size: int) -> tuple[str, ...]:
             head = set_cell_size(word, size).rstrip(" ")
             rows.append(head)
             word = word[len(head) :]
-        joined = f"{row} {word}" if row else word
-        if count_cells(joined) > size:
+        joined_row = f"{row} {word}" if row else word
+        if count_cells(joined_row) > size:
             rows.append(row)
             row = word
         else:
-            row = joined
+            row = joined_row
     rows.append(row)
     return tuple(rows)
 

@@ -65,14 +65,17 @@ def fit_grid(columns: Sequence[Column], room: int, max_gap: int = 3, *, grows: s
     Args:
         grows: The key of the column that gets the remaining room.
     """
-    kept = list(columns)
-    while len(kept) > 1 and sum(c.width for c in kept) + (len(kept) - 1) * _find_min_gap(kept) > room:
-        kept.remove(min(kept, key=lambda c: c.keep))
-    gaps = max(1, len(kept) - 1)
-    spare = room - sum(c.width for c in kept)
+    kept_columns = list(columns)
+    while (
+        len(kept_columns) > 1
+        and sum(c.width for c in kept_columns) + (len(kept_columns) - 1) * _find_min_gap(kept_columns) > room
+    ):
+        kept_columns.remove(min(kept_columns, key=lambda c: c.keep))
+    gaps = max(1, len(kept_columns) - 1)
+    spare = room - sum(c.width for c in kept_columns)
     gap = max(1, min(max_gap, spare // gaps))
-    left = max(0, spare - gap * (len(kept) - 1))
-    return Grid(tuple(replace(c, width=c.width + left) if c.key == grows else c for c in kept), gap)
+    spare_columns = max(0, spare - gap * (len(kept_columns) - 1))
+    return Grid(tuple(replace(c, width=c.width + spare_columns) if c.key == grows else c for c in kept_columns), gap)
 
 
 def _find_min_gap(columns: Sequence[Column]) -> int:

@@ -91,9 +91,11 @@ def describe_heartbeat(pd: PdStore | None, now: float) -> Span:
 
 def count_healthy_votes(name: str, cluster: Cluster) -> Span:
     """Return how many of the other members report this one as healthy: `2 of 2`. A lost one reports nothing."""
-    lost = {health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST}
-    others = (member for other, member in cluster.members.items() if other != name and other not in lost)
-    votes = [member.health[name] for member in others if name in member.health]
+    lost_members = {
+        health.name for health in evaluate_components(cluster, Role.PD) if health.condition is Condition.LOST
+    }
+    other_members = (member for other, member in cluster.members.items() if other != name and other not in lost_members)
+    votes = [member.health[name] for member in other_members if name in member.health]
     if not votes:
         return ("—", "dim")
     good = sum(votes)

@@ -97,10 +97,10 @@ class ViewFeed:
         """Let the session poll less often after a while without events or input, and normally again afterwards."""
         if is_active:
             self._last_change_at = now
-        relaxed = now - max(self._last_change_at, self._last_input_at) >= IDLE_AFTER_S
-        if relaxed != self._relaxed:
-            self._relaxed = relaxed
-            self._session.relax_polling(relaxed)
+        is_idle = now - max(self._last_change_at, self._last_input_at) >= IDLE_AFTER_S
+        if is_idle != self._relaxed:
+            self._relaxed = is_idle
+            self._session.relax_polling(is_idle)
 
     def _build_clock_frame(self, now: float) -> Frame | None:
         """Return the present time for the clock, once a second has passed."""

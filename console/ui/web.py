@@ -70,12 +70,12 @@ class WebConsole(Server):
 
         It opens the first page and becomes a cookie; other sites' pages are refused.
         """
-        given = request.query.get("token") or request.cookies.get(COOKIE_NAME, "")
+        given_token = request.query.get("token") or request.cookies.get(COOKIE_NAME, "")
         foreign = (
             request.host != f"{LOOPBACK_HOST}:{self.port}"
             or request.headers.get("Origin", self.public_url) != self.public_url
         )
-        if foreign or not hmac.compare_digest(given.encode(), self.token.encode()):
+        if foreign or not hmac.compare_digest(given_token.encode(), self.token.encode()):
             return web.Response(status=403, text="open the address that `chaos-console run --web` printed\n")
         response = await handler(request)
         if request.path == "/":

@@ -62,5 +62,5 @@ class FollowerReadChecker(Checker):
         reads = pluralize(self._read_count, "read")
         if not self._violation_count and self._read_count < MIN_TESTED_OPERATIONS:
             raise PlatformError(f"followers answered {reads}, and {MIN_TESTED_OPERATIONS} are needed")
-        tested = f"{reads} from followers showed the newest write"
-        return OracleResult(self.oracle, self._violation_count, self._first_violation or tested)
+        summary = f"{reads} from followers showed the newest write"
+        return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

@@ -82,10 +82,10 @@ class ReplicaChecker(Checker):
         if differences:
             return OracleResult(self.oracle, len(differences), differences[0])
         old_keys = sum(checksum.keys for checksum in self._ballast.values())
-        tested = f"the replicas of {pluralize(regions.equal_count, 'region')} and of {old_keys} old keys are equal"
+        summary = f"the replicas of {pluralize(regions.equal_count, 'region')} and of {old_keys} old keys are equal"
         if regions.left_out_count:
-            tested += f"; {pluralize(regions.left_out_count, 'busy or silent region')} could not be compared"
-        return OracleResult(self.oracle, 0, tested)
+            summary += f"; {pluralize(regions.left_out_count, 'busy or silent region')} could not be compared"
+        return OracleResult(self.oracle, 0, summary)
 
     async def _compare_ballast(self) -> list[str]:
         """Return a sentence for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
@@ -106,8 +106,10 @@ class ReplicaChecker(Checker):
     async def _compare_regions(self) -> _Comparison:
         """Raises PlatformError."""
         total = read_mapping(await pd_admin.ask(self._lab, "GET", "/regions/count")).get("count")
-        listed = read_mapping(await pd_admin.ask(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}"))
-        regions = [region for region in map(parse_region, read_list(listed.get("regions"))[:MAX_REGIONS]) if region]
+        region_page = read_mapping(await pd_admin.ask(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}"))
+        regions = [
+            region for region in map(parse_region, read_list(region_page.get("regions"))[:MAX_REGIONS]) if region
+        ]
         comparison = _Comparison()
         deadline = read_loop_time() + COMPARE_TIMEOUT_S
         for region in regions:

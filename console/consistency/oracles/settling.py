@@ -97,15 +97,18 @@ class SettlingChecker(Checker):
         if now.leader_gap > max(self._before.leader_gap, LEADER_TOLERANCE):
             counts = now.leaders_by_store
             fewest = min(counts, key=counts.__getitem__)
-            most = max(counts, key=counts.__getitem__)
-            problems.append(f"{fewest} leads {pluralize(counts[fewest], 'region')} and {most} leads {counts[most]}")
+            fullest_store = max(counts, key=counts.__getitem__)
+            problems.append(
+                f"{fewest} leads {pluralize(counts[fewest], 'region')} and "
+                f"{fullest_store} leads {counts[fullest_store]}"
+            )
         return problems
 
     def _describe_success(self, waited_s: float, *, is_stuck: bool) -> str:
-        resolved = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
+        resolved_text = "advances" if self._follows_resolved else "stood still before the faults, and was not judged"
         if is_stuck:
-            resolved = "was not measured: it stands still, as it does behind the lock of a transaction"
-        return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved}"
+            resolved_text = "was not measured: it stands still, as it does behind the lock of a transaction"
+        return f"replicas and leaders were in order after {waited_s:.0f} s; the resolved timestamp {resolved_text}"
 
     async def _read_config(self) -> ClusterSnapshot:
         """Raises PlatformError."""
@@ -121,13 +124,16 @@ class SettlingChecker(Checker):
         if any(row["engine"] for row in stores):
             counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
         answer = await self._lab.pd.request_any("GET", "/min-resolved-ts")
-        resolved = read_mapping(answer.body).get("min_resolved_ts")
-        return ClusterSnapshot(counts, leaders, resolved if isinstance(resolved, int) else 0)
+        resolved_ts = read_mapping(answer.body).get("min_resolved_ts")
+        return ClusterSnapshot(counts, leaders, resolved_ts if isinstance(resolved_ts, int) else 0)
 
     async def _count_learners(self, stores: set[int]) -> int:
         """Return the learners on these stores. PD's own count includes every region with a replica on TiFlash."""
-        listed = read_list(read_mapping(await pd_admin.ask(self._lab, "GET", "/stores")).get("stores"))
-        rows = [(read_mapping(row.get("store")), read_mapping(row.get("status"))) for row in map(read_mapping, listed)]
+        listed_stores = read_list(read_mapping(await pd_admin.ask(self._lab, "GET", "/stores")).get("stores"))
+        rows = [
+            (read_mapping(row.get("store")), read_mapping(row.get("status")))
+            for row in map(read_mapping, listed_stores)
+        ]
         return sum(
             parse_whole(status.get("learner_count")) or 0
             for store, status in rows

@@ -56,14 +56,14 @@ class TimestampChecker(Checker):
     async def _keep_asking(self, member: str) -> None:
         while True:
             # Answers that arrive while this request is on its way are concurrent with it, and may be greater.
-            earlier = self._highest
+            earlier_timestamp = self._highest
             try:
                 timestamp = await self._clients.timestamps.fetch_timestamp(member, self._cluster_id)
             except PlatformError as error:
                 self._last_failure = str(error)
                 await asyncio.sleep(REFUSED_PERIOD_S)
             else:
-                self._add_answer(_Answer(timestamp, member), earlier)
+                self._add_answer(_Answer(timestamp, member), earlier_timestamp)
                 await asyncio.sleep(PERIOD_S)
 
     def _add_answer(self, answer: _Answer, earlier: _Answer) -> None:
@@ -82,5 +82,5 @@ class TimestampChecker(Checker):
     async def conclude(self) -> OracleResult:
         if not self._answer_count:
             raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
-        tested = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._answering))} rose in order"
-        return OracleResult(self.oracle, self._violation_count, self._first_violation or tested)
+        summary = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._answering))} rose in order"
+        return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

@@ -70,19 +70,19 @@ async def draw_frames(
     frames: Iterable[View], size: tuple[int, int], theme: str | None = None
 ) -> AsyncIterator[tuple[View, str]]:
     """Yield each view with the text to write after the previous one; views that look the same are skipped."""
-    rest = iter(frames)
-    session = FrameSession(next(rest))
+    remaining_frames = iter(frames)
+    session = FrameSession(next(remaining_frames))
     app = ConsoleApp(session, theme=theme)
     image = TerminalImage()
     async with app.run_test(size=size) as pilot:
         await _wait_until_settled(pilot)
         yield session.frame, START_SEQUENCE + _draw_changes(app, image)
-        for frame in rest:
+        for frame in remaining_frames:
             session.frame = app.view = frame
             app.current.show_view(frame)
             await _wait_until_settled(pilot)
-            if written := _draw_changes(app, image):
-                yield frame, written
+            if output := _draw_changes(app, image):
+                yield frame, output
 
 
 async def draw_svg(frame: View, size: tuple[int, int], theme: str = "chaos") -> str:

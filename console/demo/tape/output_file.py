@@ -46,10 +46,10 @@ def format_tape(
 
 def _build_header(size: tuple[int, int], version: int, title: str, began: int) -> dict[str, Any]:
     columns, rows = size
-    about: dict[str, Any] = {"timestamp": began, "title": title} if title else {"timestamp": began}
+    header: dict[str, Any] = {"timestamp": began, "title": title} if title else {"timestamp": began}
     if version == 3:
-        return {"version": 3, "term": {"cols": columns, "rows": rows, "type": "xterm-256color"}, **about}
-    return {"version": 2, "width": columns, "height": rows, "env": {"TERM": "xterm-256color"}, **about}
+        return {"version": 3, "term": {"cols": columns, "rows": rows, "type": "xterm-256color"}, **header}
+    return {"version": 2, "width": columns, "height": rows, "env": {"TERM": "xterm-256color"}, **header}
 
 
 CAST_VERSIONS = (2, 3)  # of asciicast

@@ -209,10 +209,10 @@ async def _play_demo(script: Script, cluster: ClusterSpec, target: str, blind: b
         options = PlayOptions(
             lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s
         )
-        played = PlayedDemo(session, GuidedDemo(session, script, options), lines=lines)
-        async with run_meanwhile("frames", _repeat(FRAME_PERIOD_S, lambda: played.frames.append(session.view()))):
-            played.code = await played.demo.run()
-        return played
+        played_demo = PlayedDemo(session, GuidedDemo(session, script, options), lines=lines)
+        async with run_meanwhile("frames", _repeat(FRAME_PERIOD_S, lambda: played_demo.frames.append(session.view()))):
+            played_demo.code = await played_demo.demo.run()
+        return played_demo
 
 
 async def _repeat(period_s: float, action: Callable[[], object]) -> None:

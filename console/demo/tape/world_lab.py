@@ -104,9 +104,9 @@ class _WorldControl:
         except EngineRefusalError as refusal:
             raise PlatformError(str(refusal), refusal.status) from refusal
         if operation is not None:
-            done = asyncio.Event()
-            operation.on_done(done.set)
-            await done.wait()
+            done_event = asyncio.Event()
+            operation.on_done(done_event.set)
+            await done_event.wait()
 
 
 class _WorldClient(PdClient):

@@ -62,25 +62,25 @@ class ThroughputDetector(_IntervalDetector):
 
     def _evaluate_interval(self, now: Interval, load: Workload, ledger: Ledger) -> None:
         series = self._series
-        alone = not load.by_stores
+        is_standalone = not load.by_stores
         # The client's own total tells what it did before the session.
         average = (load.counters.count or 0) / max(1.0, load.counters.takes_s) if load.counted_by == "client" else 0.0
         baseline = series.expected or average
         low = list(takewhile(lambda i: i.ops < MIN_RESUMED_SHARE * baseline, reversed(load.intervals)))
-        stalled = sum(i.ops <= MAX_STALLED_SHARE * baseline for i in low)
-        if stalled:
-            who = "the clients" if alone else "the servers"
+        stalled_count = sum(i.ops <= MAX_STALLED_SHARE * baseline for i in low)
+        if stalled_count:
+            subject = "the clients" if is_standalone else "the servers"
             onset = _estimate_onset(low[-1], baseline)
-            ledger.report(Symptom.STALLED, None, onset, other=who, alone=alone and stalled > 1)
+            ledger.report(Symptom.STALLED, None, onset, other=subject, alone=is_standalone and stalled_count > 1)
         elif not low:
             ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
-        series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled)
+        series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled_count)
         is_at_average = 0 < MIN_OWN_AVERAGE * average <= series.level <= average / MIN_OWN_AVERAGE
         if series.is_unusual and is_at_average:
             ledger.clear(Symptom.FALLEN, None, now.t)
             self._series = Baseline(self.tuning)
-        elif not stalled and (not series.is_unusual or series.level > MAX_STALLED_SHARE * baseline):
-            ledger.report_series(Symptom.FALLEN, None, series, alone=alone)
+        elif not stalled_count and (not series.is_unusual or series.level > MAX_STALLED_SHARE * baseline):
+            ledger.report_series(Symptom.FALLEN, None, series, alone=is_standalone)
 
 
 class ClientLatencyDetector(_IntervalDetector):
@@ -144,16 +144,16 @@ class ClientLogDetector(Detector):
         self._first_line = load.last_line if self._first_line is None else self._first_line
         present = {key: c for key, c in load.complaints.items() if cluster.t - c.at <= COMPLAINT_LASTS_S}
         for name, kind in self._complaints - present.keys():
-            ended = load.complaints.get((name, kind))
-            ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, cluster.t if ended is None else ended.at)
+            ended_complaint = load.complaints.get((name, kind))
+            ledger.clear(SYMPTOM_BY_COMPLAINT[kind], name, cluster.t if ended_complaint is None else ended_complaint.at)
         self._complaints = set(present)
         for (name, kind), c in present.items():
             if find_role(cluster, name) in SERVER_ROLES:
-                alone = c.at > (self._first_line or 0.0) + OLD_LINES_S and c.count >= _MIN_COUNT_BY_COMPLAINT.get(
-                    kind, 1
-                )
+                is_standalone = c.at > (
+                    self._first_line or 0.0
+                ) + OLD_LINES_S and c.count >= _MIN_COUNT_BY_COMPLAINT.get(kind, 1)
                 onset = c.first - (KEEPALIVE_S if kind is ClientErrorKind.KEEPALIVE else 0.0)
-                ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=alone)
+                ledger.report(SYMPTOM_BY_COMPLAINT[kind], name, onset, alone=is_standalone)
 
 
 def _evaluate_silence(last_summary: float, cluster: Cluster, ledger: Ledger) -> None:

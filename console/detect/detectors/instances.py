@@ -90,21 +90,26 @@ class InstanceDetector(Detector):
         self, c: Instance, events: list[EngineEvent], is_down: bool, cluster: Cluster, ledger: Ledger
     ) -> None:
         name = c.service
-        known = ledger.find(Symptom.EXITED, c.service)
+        known_finding = ledger.find(Symptom.EXITED, c.service)
         has_died_again = c.died > self._deaths.get(name, c.died)
         self._deaths[name] = c.died
-        if known is not None and has_died_again and c.started_at is not None and c.started_at > known.onset:
+        if (
+            known_finding is not None
+            and has_died_again
+            and c.started_at is not None
+            and c.started_at > known_finding.onset
+        ):
             ledger.clear(Symptom.EXITED, name, c.started_at)
-            known = None
-        if known is None and not is_down:
+            known_finding = None
+        if known_finding is None and not is_down:
             return
-        if known:
-            died_at = known.onset
+        if known_finding:
+            died_at = known_finding.onset
         elif has_died_again and c.died_at is not None:
             died_at = c.died_at
         else:
             died_at = c.since
-        code, reason = _read_exit_status(c, known)
+        code, reason = _read_exit_status(c, known_finding)
         back_at = None if is_down else max(c.since, died_at)
         fault = _name_exit(c, events, code, died_at, back_at, ledger)
         if fault is FaultWord.KILL and reason == SHUT_DOWN:  # it ended before the session, so no event tells of it
@@ -114,11 +119,11 @@ class InstanceDetector(Detector):
             fault = FaultWord.STOP
         if fault is not FaultWord.MEMORY and any(x.component == name and x.t >= died_at for x in cluster.crashes):
             fault = FaultWord.CRASH
-        how = "was removed" if code is None and c.state == "removed" else "exited"
-        other = reason or how if code is None else f"{how} with code {code:.0f}"
+        end_text = "was removed" if code is None and c.state == "removed" else "exited"
+        detail = reason or end_text if code is None else f"{end_text} with code {code:.0f}"
         if code in CRASH_SIGNALS:
-            other += f" ({CRASH_SIGNALS[code]})"
-        ledger.report(Symptom.EXITED, name, died_at, value=code, other=other, fault=fault)
+            detail += f" ({CRASH_SIGNALS[code]})"
+        ledger.report(Symptom.EXITED, name, died_at, value=code, other=detail, fault=fault)
         # That it was a restart, or that the instance is a new one, is told only after the start.
         if back_at is not None and cluster.t - back_at >= MAX_EVENT_DELAY_S and not is_log_awaited:
             ledger.clear(Symptom.EXITED, name, back_at)
@@ -274,31 +279,33 @@ class LimitDetector(Detector):
             (Symptom.MEMORY_LIMITED, FaultWord.MEMORY, mebibytes if mebibytes > 0 else math.inf),
         ):
             key = (c.service, c.id, symptom)
-            known = ledger.find(symptom, c.service)
+            known_finding = ledger.find(symptom, c.service)
             is_borne = (
-                known and cluster.t - known.onset > NEW_NORMAL_S and not ledger.find(Symptom.THROTTLED, c.service)
+                known_finding
+                and cluster.t - known_finding.onset > NEW_NORMAL_S
+                and not ledger.find(Symptom.THROTTLED, c.service)
             )
-            is_raised = known is not None and limit > (known.value or limit)
+            is_raised = known_finding is not None and limit > (known_finding.value or limit)
             if limit < self._baseline.get(key, limit) and not is_borne and not is_raised:
-                other = f"{format_figure(limit)} {'core' if limit == 1 else 'cores'}"
-                ledger.report(symptom, c.service, t, value=limit, other=other, fault=fault)
+                detail = f"{format_figure(limit)} {'core' if limit == 1 else 'cores'}"
+                ledger.report(symptom, c.service, t, value=limit, other=detail, fault=fault)
             else:
                 self._baseline[key] = limit
                 ledger.clear(symptom, c.service, t)
 
     def _evaluate_throttling(self, name: str, cluster: Cluster, ledger: Ledger) -> None:
         samples = self._stats[name]
-        throttled = [s for s in samples if s.throttled_pct]
-        waited = sum(s.throttled_pct or 0.0 for s in throttled)
-        ran = sum(s.cpu_pct or 0.0 for s in throttled)
+        throttled_samples = [s for s in samples if s.throttled_pct]
+        throttled_pct_sum = sum(s.throttled_pct or 0.0 for s in throttled_samples)
+        ran = sum(s.cpu_pct or 0.0 for s in throttled_samples)
         if not any(s.throttled_pct for s in list(samples)[-MIN_THROTTLED_SAMPLES:]):
-            last_at = throttled[-1].at if throttled else cluster.t
+            last_at = throttled_samples[-1].at if throttled_samples else cluster.t
             ledger.clear(Symptom.THROTTLED, name, _find_update(name, cluster, last_at))
-        elif len(throttled) >= MIN_THROTTLED_SAMPLES and waited >= max(
-            MIN_THROTTLED_SHARE * (waited + ran), MIN_THROTTLED_PERCENT * len(throttled)
+        elif len(throttled_samples) >= MIN_THROTTLED_SAMPLES and throttled_pct_sum >= max(
+            MIN_THROTTLED_SHARE * (throttled_pct_sum + ran), MIN_THROTTLED_PERCENT * len(throttled_samples)
         ):
-            onset = _find_update(name, cluster, throttled[0].at)
-            ledger.report(Symptom.THROTTLED, name, onset, value=100 * waited / (waited + ran))
+            onset = _find_update(name, cluster, throttled_samples[0].at)
+            ledger.report(Symptom.THROTTLED, name, onset, value=100 * throttled_pct_sum / (throttled_pct_sum + ran))
 
 
 def _find_update(name: str, cluster: Cluster, t: float) -> float:

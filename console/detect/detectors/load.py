@@ -95,11 +95,11 @@ class _Meter:
     def _find_hot_store(self, now: _Round) -> str:
         """Return the store that gets nearly all additional load, far beyond its usual share; else ""."""
         shares = self._find_shares()
-        own = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline) if shares else 0.0
-        added = {name: max(0.0, rate - shares.get(name, 0.0) * own) for name, rate in now.served.items()}
-        first = max(added, key=added.__getitem__)
-        total = sum(added.values())
-        return first if total - added[first] < MAX_COLD_SHARE * (1 - shares.get(first, 0.0)) * total else ""
+        own_ops = now.own * median(r.total / max(r.own, 1.0) for r in self._baseline) if shares else 0.0
+        added_ops = {name: max(0.0, rate - shares.get(name, 0.0) * own_ops) for name, rate in now.served.items()}
+        first = max(added_ops, key=added_ops.__getitem__)
+        total = sum(added_ops.values())
+        return first if total - added_ops[first] < MAX_COLD_SHARE * (1 - shares.get(first, 0.0)) * total else ""
 
 
 class ForeignLoadDetector(Detector):
@@ -142,15 +142,15 @@ def _read_requests(cluster: Cluster, after: float) -> _Round | None:
     if not scrapes or cluster.workload.counted_by != "client":
         return None
     began = min(m.at - m.seconds for m in scrapes.values())
-    ended = max(m.at for m in scrapes.values())
+    ended_at = max(m.at for m in scrapes.values())
     intervals = find_newer_intervals(cluster.workload, began - MOMENT_S)  # a scrape counts requests a little late
     seconds = sum(i.seconds for i in intervals)
-    if seconds <= 0 or intervals[-1].t < ended - 1.0:
+    if seconds <= 0 or intervals[-1].t < ended_at - 1.0:
         return None
     # The scrapes may cover only the client's faster seconds.
-    own = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
-    served = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
-    return _Round(find_middle(scrapes[max(served, key=served.__getitem__)]), ended, own, served)
+    own_ops = (sum(i.count for i in intervals) / seconds + max(i.ops for i in intervals)) / 2
+    served_ops = {name: max(0.0, m.rates["grpc_n"] - _rate_own_requests(cluster, name)) for name, m in scrapes.items()}
+    return _Round(find_middle(scrapes[max(served_ops, key=served_ops.__getitem__)]), ended_at, own_ops, served_ops)
 
 
 def _rate_own_requests(cluster: Cluster, store: str) -> float:
@@ -170,8 +170,10 @@ def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
         return None
     if cluster.consistency is not None and cluster.consistency.is_running:
         return None  # the bytes of its requests are not counted apart
-    received = {n: c.stats.rx_rate or 0.0 for n, c in cluster.instances.items() if c.role is Role.STORE and c.stats}
-    return _Round(client.at - 1.0, client.at, client.tx_rate, received) if received else None
+    received_rates = {
+        n: c.stats.rx_rate or 0.0 for n, c in cluster.instances.items() if c.role is Role.STORE and c.stats
+    }
+    return _Round(client.at - 1.0, client.at, client.tx_rate, received_rates) if received_rates else None
 
 
 MIN_SENT_RATE = 20_000.0  # bytes a second of all stores; heartbeats and raft alone send less
@@ -194,21 +196,21 @@ class HotStoreDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Learn the shares of sent bytes, else of leaders, while all is well; report the store while clients suffer."""
-        suffering = next(filter(None, (ledger.find(symptom, None) for symptom in self.reads)), None)
-        if suffering is None:
+        read_finding = next(filter(None, (ledger.find(symptom, None) for symptom in self.reads)), None)
+        if read_finding is None:
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)
             self._learn_shares(cluster)
             return
-        sent = {name: series.expected for name, series in self._sent.items() if series.expected is not None}
-        is_sampled = len(sent) == len(cluster.stores)
-        shares = sent if is_sampled else self._leaders
-        whole = sum(shares.values())
+        sent_rates = {name: series.expected for name, series in self._sent.items() if series.expected is not None}
+        is_sampled = len(sent_rates) == len(cluster.stores)
+        shares = sent_rates if is_sampled else self._leaders
+        share_sum = sum(shares.values())
         if (
             len(shares) > 1
-            and whole >= (MIN_SENT_RATE if is_sampled else 1)
-            and max(shares.values()) >= MAX_SHARE * whole
+            and share_sum >= (MIN_SENT_RATE if is_sampled else 1)
+            and max(shares.values()) >= MAX_SHARE * share_sum
         ):
-            ledger.report(Symptom.CARRIES_ALL, None, suffering.onset, other=max(shares, key=shares.__getitem__))
+            ledger.report(Symptom.CARRIES_ALL, None, read_finding.onset, other=max(shares, key=shares.__getitem__))
 
     def _learn_shares(self, cluster: Cluster) -> None:
         sampled_at = self._sampled_at

@@ -42,8 +42,8 @@ class MetricsDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
-        scraped = self._samples.take_scrapes(cluster)
-        for name, m in scraped:
+        new_scrapes = self._samples.take_scrapes(cluster)
+        for name, m in new_scrapes:
             for symptom in _MEASURE_BY_WAIT:
                 self._evaluate_wait(symptom, name, m, ledger)
             if (cores := m.values.get("cores")) is not None:
@@ -53,7 +53,7 @@ class MetricsDetector(Detector):
                 ledger.report(Symptom.DISK_FULL, name, find_middle(m))
             else:
                 ledger.clear(Symptom.DISK_FULL, name, find_middle(m))
-        if scraped:
+        if new_scrapes:
             self._evaluate_host(cluster, ledger)
 
     def _evaluate_wait(self, symptom: Symptom, name: str, m: StoreMetrics, ledger: Ledger) -> None:

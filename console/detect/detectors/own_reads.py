@@ -49,10 +49,10 @@ class OwnReadsDetector(Detector):
         if name is None:
             return
         onset = latest.t - latest.waited_s
-        earlier = ledger.find(Symptom.UNSERVED, name)
+        earlier_finding = ledger.find(Symptom.UNSERVED, name)
         most_stalled: float = len(latest.stalled)
-        if earlier is not None and earlier.value is not None:
-            most_stalled = max(most_stalled, earlier.value)
+        if earlier_finding is not None and earlier_finding.value is not None:
+            most_stalled = max(most_stalled, earlier_finding.value)
         ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest.regions))
 
     def _evaluate_waits(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:

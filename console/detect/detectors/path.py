@@ -84,8 +84,8 @@ def _evaluate_length(name: str, path: _Path, t: float, ms: float, ledger: Ledger
 def _is_queue(lengths: Sequence[float]) -> bool:
     """Return whether the lengths of a path differ too much for a constant delay."""
     middle = median(lengths)
-    deviating = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
-    return len(lengths) > MIN_DEVIATING and deviating >= max(MIN_DEVIATING, MIN_DEVIATING_SHARE * len(lengths))
+    deviating_count = sum(abs(x - middle) > QUEUE_DEVIATION * middle for x in lengths)
+    return len(lengths) > MIN_DEVIATING and deviating_count >= max(MIN_DEVIATING, MIN_DEVIATING_SHARE * len(lengths))
 
 
 # A token bucket lets out the same number of bytes every second: within 6 %, and within 17 % where a busy machine
@@ -130,13 +130,13 @@ def _evaluate_rates(name: str, samples: list[tuple[float, float]], ceiling: Base
     cap = ledger.find(Symptom.CAPPED, name)
     t = samples[-1][0]
     in_silence = silence is not None and len(samples) > 1 and samples[-2][0] - silence.onset > MOMENT_S
-    evaluated = samples[-2:] if in_silence else samples
-    low = min(rate for _, rate in evaluated)
-    high = max(rate for _, rate in evaluated)
+    evaluated_samples = samples[-2:] if in_silence else samples
+    low = min(rate for _, rate in evaluated_samples)
+    high = max(rate for _, rate in evaluated_samples)
     if not ceiling.add_value(t, high):
         ledger.clear(Symptom.CAPPED, name, t)
     elif cap is not None and (1 - EXTREME_SPREAD) * high / 1000 > (cap.value or 0.0):
         ledger.clear(Symptom.CAPPED, name, WITHDRAWN if cap.seen >= samples[0][0] else t)  # even by chance, or lifted
     elif low >= max(MIN_RATE, (1 - (EXTREME_SPREAD if ceiling.is_extreme else FLAT_SPREAD)) * high):
         evenness = CONSTANT if low >= (1 - FLAT_SPREAD) * high else NEARLY_CONSTANT
-        ledger.report(Symptom.CAPPED, name, evaluated[0][0], value=high / 1000, other=evenness)
+        ledger.report(Symptom.CAPPED, name, evaluated_samples[0][0], value=high / 1000, other=evenness)

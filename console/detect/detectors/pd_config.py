@@ -41,9 +41,9 @@ class PdConfigDetector(Detector):
         is_halted = str(schedule.get("halt-scheduling")).lower() == "true"
         # One limit of zero may be how the cluster is run; with all three PD moves nothing.
         if is_halted or all(read_finite(schedule.get(name)) == 0 for name in SCHEDULE_LIMITS):
-            other = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
+            detail = "halt-scheduling was set" if is_halted else "three schedule limits were set to zero"
             ledger.report(
-                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, other=other, fault=FaultWord.SCHEDULING_STOPPED
+                Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t, other=detail, fault=FaultWord.SCHEDULING_STOPPED
             )
         else:
             ledger.clear(Symptom.SCHEDULING_STOPPED, WHOLE_PD, cluster.t)
@@ -53,9 +53,9 @@ class PdConfigDetector(Detector):
             else:
                 ledger.clear(symptom, WHOLE_PD, cluster.t)
         limits = _read_part(schedule, "store-limit")
-        evicted = self._list_evicted(cluster)
+        evicted_stores = self._list_evicted(cluster)
         for name, store in cluster.stores.items():
-            if store.pd is not None and store.pd.id in evicted:
+            if store.pd is not None and store.pd.id in evicted_stores:
                 ledger.report(Symptom.EVICTED, name, cluster.t, fault=FaultWord.EVICTION)
             else:
                 ledger.clear(Symptom.EVICTED, name, cluster.t)
@@ -83,12 +83,12 @@ class PdConfigDetector(Detector):
         Operators last for a second, but the scheduler stays until leaders return.
         """
         if "evicting" in cluster.config:
-            listed = _read_part(cluster.config, "evicting").get("stores")
-            return listed if isinstance(listed, (list, tuple)) else ()
+            listed_ids = _read_part(cluster.config, "evicting").get("stores")
+            return listed_ids if isinstance(listed_ids, (list, tuple)) else ()
         matches = filter(None, map(_EVICTION_PATTERN.match, cluster.operators))
-        named = {parse_whole(match[1]) for match in matches}
+        named_ids = {parse_whole(match[1]) for match in matches}
         for pd in (s.pd for s in cluster.stores.values() if s.pd is not None):
-            if pd.leaders is not None and (pd.id in named or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
+            if pd.leaders is not None and (pd.id in named_ids or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
                 self._fewest_leaders[pd.id] = pd.leaders
             else:
                 self._fewest_leaders.pop(pd.id, None)
@@ -127,15 +127,19 @@ class SlowHoldDetector(Detector):
         if "slow" not in cluster.config:
             return
         self._other_symptom_at.update((name, cluster.t) for _, s, name in ledger.active if s not in _HOLD_SYMPTOMS)
-        named = _read_part(cluster.config, "slow").get("stores")
-        is_named = isinstance(named, list)
-        held = named if isinstance(named, list) else self._infer_held(cluster)
-        names = {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held} if held else set()
+        named_ids = _read_part(cluster.config, "slow").get("stores")
+        is_named = isinstance(named_ids, list)
+        held_ids = named_ids if isinstance(named_ids, list) else self._infer_held(cluster)
+        names = (
+            {name for name, s in cluster.stores.items() if s.pd is not None and s.pd.id in held_ids}
+            if held_ids
+            else set()
+        )
         ledger.clear_all(self.raises, but=names)
         for name in names:
             if cluster.t - self._other_symptom_at.get(name, -SETTLED_S) >= SETTLED_S:
-                other = "evicted" if is_named else "has probably evicted"
-                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=other, fault=FaultWord.EVICTION)
+                detail = "evicted" if is_named else "has probably evicted"
+                ledger.report(Symptom.HELD_AS_SLOW, name, cluster.t, other=detail, fault=FaultWord.EVICTION)
 
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
         """Return the stores that have led nothing since they looked held."""

@@ -28,12 +28,12 @@ class PdMemberDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate each member."""
         for name, member in cluster.members.items():
-            asked = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
-            if refused := [_find_down_since(p) for p in asked if p.reach is Reach.REFUSED]:
-                ledger.report(Symptom.REFUSED, name, min(refused), signal=Signal.MEMBERS)
-            elif answered := [p.at for p in asked if p.reach.answered]:
-                ledger.clear(Symptom.REFUSED, name, max(answered), Signal.MEMBERS)
-            if any(p.reach is Reach.ERROR and _CLOSING_MESSAGE in p.detail for p in asked):
+            member_probes = [p for k, p in cluster.get_probes(name).items() if k in _MEMBER_ENDPOINTS]
+            if refusal_times := [_find_down_since(p) for p in member_probes if p.reach is Reach.REFUSED]:
+                ledger.report(Symptom.REFUSED, name, min(refusal_times), signal=Signal.MEMBERS)
+            elif answer_times := [p.at for p in member_probes if p.reach.answered]:
+                ledger.clear(Symptom.REFUSED, name, max(answer_times), Signal.MEMBERS)
+            if any(p.reach is Reach.ERROR and _CLOSING_MESSAGE in p.detail for p in member_probes):
                 ledger.report(Symptom.CLOSING, name, cluster.t)
             else:
                 ledger.clear(Symptom.CLOSING, name, cluster.t)
@@ -52,21 +52,23 @@ def _evaluate_silence(m: Member, cluster: Cluster, ledger: Ledger) -> None:
     if probe.reach not in (Reach.SILENT, Reach.UNREACHABLE) or (ping.reach.answered and ping.at > since):
         return
     # A sparse record holds a continuing silence once, and an old good answer in it may hide a pending one.
-    others = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
-    fine = [o.since for o in others if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
+    other_probes = (cluster.get_probe(name, "stores") for name in cluster.members if name != m.name)
+    fine = [o.since for o in other_probes if o.reach is Reach.OK and (not cluster.sparse or o.at > since)]
     is_long = fine and (cluster.t if cluster.sparse else probe.at) - max(since, min(fine)) >= MOMENT_S
     if is_long and not ledger.noise.is_void(Signal.TIMEOUT):
         ledger.report(Symptom.SILENT, m.name, since, signal=Signal.MEMBERS)
 
 
 def _evaluate_health(name: str, cluster: Cluster, ledger: Ledger) -> None:
-    doubting = [m for m in cluster.members.values() if m.name != name and m.health.get(name) is False]
-    if not doubting:
+    doubting_members = [m for m in cluster.members.values() if m.name != name and m.health.get(name) is False]
+    if not doubting_members:
         ledger.clear(Symptom.UNHEALTHY, name, cluster.t)
         return
-    since = min(m.health_since.get(name, 0.0) for m in doubting)
-    alone = len(doubting) > 1 or cluster.t - since >= UNHEALTHY_S
-    ledger.report(Symptom.UNHEALTHY, name, since, other=join_words(sorted(m.name for m in doubting)), alone=alone)
+    since = min(m.health_since.get(name, 0.0) for m in doubting_members)
+    is_standalone = len(doubting_members) > 1 or cluster.t - since >= UNHEALTHY_S
+    ledger.report(
+        Symptom.UNHEALTHY, name, since, other=join_words(sorted(m.name for m in doubting_members)), alone=is_standalone
+    )
 
 
 def _find_down_since(probe: Probe) -> float:
@@ -135,21 +137,23 @@ class PdLeaderDetector(Detector):
 
 
 def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:
-    asked = []
+    member_probes = []
     for member in cluster.members:
         probes = cluster.get_probes(member)
-        asked += [probes[kind] for kind in _LEADER_ENDPOINTS if kind in probes]
+        member_probes += [probes[kind] for kind in _LEADER_ENDPOINTS if kind in probes]
     symptoms = Symptom.LEADER_LOST, Symptom.LEADER_GONE
-    lost = [f.component for f in ledger.active.values() if f.symptom in symptoms]
-    if served := [p.since for p in asked if p.reach is Reach.OK]:
-        for name in lost:
+    lost_components = [f.component for f in ledger.active.values() if f.symptom in symptoms]
+    if ok_since_times := [p.since for p in member_probes if p.reach is Reach.OK]:
+        for name in lost_components:
             for symptom in symptoms:
-                ledger.clear(symptom, name, max(served))
-    elif asked and not ledger.noise.is_void(Signal.TIMEOUT):
-        leader = lost[0] if lost else cluster.leader
-        onset = max([min(map(_find_down_since, asked)), *(p.last_ok for p in asked if p.last_ok is not None)])
-        ledger.report(
-            Symptom.LEADER_LOST, leader, onset, alone=cluster.t - max(p.since for p in asked) >= LEADER_LOST_S
+                ledger.clear(symptom, name, max(ok_since_times))
+    elif member_probes and not ledger.noise.is_void(Signal.TIMEOUT):
+        leader = lost_components[0] if lost_components else cluster.leader
+        onset = max(
+            [min(map(_find_down_since, member_probes)), *(p.last_ok for p in member_probes if p.last_ok is not None)]
         )
-        if any(p.reach is Reach.ERROR for p in asked):
+        ledger.report(
+            Symptom.LEADER_LOST, leader, onset, alone=cluster.t - max(p.since for p in member_probes) >= LEADER_LOST_S
+        )
+        if any(p.reach is Reach.ERROR for p in member_probes):
             ledger.report(Symptom.LEADER_GONE, leader, onset)

@@ -33,17 +33,19 @@ class PdStoreDetector(Detector):
         """Evaluate heartbeat ages, states, space and leader counts."""
         if ledger.noise.is_void(Signal.PD):
             return
-        described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
-        ledger.clear_all(self.raises, but=described)
-        late = {n for n, pd in described.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S}
-        for name, pd in described.items():
-            _evaluate_heartbeats(name, pd, name in late, len(late) == len(described) > 1, ledger)
+        pd_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None and not is_tombstone(s.pd)}
+        ledger.clear_all(self.raises, but=pd_stores)
+        late_stores = {
+            n for n, pd in pd_stores.items() if pd.beat_at is not None and pd.at - pd.beat_at > LATE_HEARTBEAT_S
+        }
+        for name, pd in pd_stores.items():
+            _evaluate_heartbeats(name, pd, name in late_stores, len(late_stores) == len(pd_stores) > 1, ledger)
             if pd.available is not None and pd.available.lower() in ("0", "0b", "0ib"):
                 ledger.report(Symptom.NO_SPACE, name, pd.at)
             elif pd.available:
                 ledger.clear(Symptom.NO_SPACE, name, pd.at)
         self._evaluate_leaders(
-            {n: pd.leaders for n, pd in described.items() if pd.leaders is not None}, cluster.t, ledger
+            {n: pd.leaders for n, pd in pd_stores.items() if pd.leaders is not None}, cluster.t, ledger
         )
 
     def _evaluate_leaders(self, leaders: Mapping[str, int], t: float, ledger: Ledger) -> None:
@@ -60,8 +62,8 @@ class PdStoreDetector(Detector):
             self._leaving[name] = t, before
             if not count:
                 successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
-                other = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
-                ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=other)
+                detail = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"
+                ledger.report(Symptom.LEADERS_LEFT, name, t, value=before[name], other=detail)
         self._leaders = leaders
 
 

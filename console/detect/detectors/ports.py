@@ -113,7 +113,7 @@ class IntermittentDetector(Detector):
         if missed_at is None or probe.at - missed_at >= PATCHY_CALM_S:
             ledger.clear(Symptom.PATCHY, name, missed_at or probe.at)
             return
-        missed = [t for t, is_answered in outcomes if not is_answered]
-        is_mixed = min(len(missed), len(outcomes) - len(missed)) >= MIN_OUTCOMES
+        missed_times = [t for t, is_answered in outcomes if not is_answered]
+        is_mixed = min(len(missed_times), len(outcomes) - len(missed_times)) >= MIN_OUTCOMES
         if is_mixed and sum(a[1] != b[1] for a, b in pairwise(outcomes)) >= MIN_CHANGES:
-            ledger.report(Symptom.PATCHY, name, missed[0], value=100 * len(missed) / len(outcomes))
+            ledger.report(Symptom.PATCHY, name, missed_times[0], value=100 * len(missed_times) / len(outcomes))

@@ -74,19 +74,19 @@ class RoundTripDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every process with a new answer, and their host."""
-        answered = []
+        answered_probes = []
         for name, probe in list_published_probes(cluster):
             if self._samples.take(name, probe.at) and (ms := _read_delay(name, probe, ledger)) is not None:
                 is_calm = not ledger.noise.is_void(Signal.DELAY, name) and not ledger.find(Symptom.SLOW, name)
                 self._targets[name].add_answer(probe.at, ms, learn=is_calm)
-                answered.append(name)
-        if not answered:
+                answered_probes.append(name)
+        if not answered_probes:
             return
         fresh = [
             target for target in self._targets.values() if target.recent and cluster.t - target.answered_at < RECENT_S
         ]
         shares = sorted((target.late_share for target in fresh), reverse=True)
-        for name in answered:
+        for name in answered_probes:
             target = self._targets[name]
             if target.late or ledger.active:
                 _evaluate_delay(name, target, median(shares), cluster, ledger)
@@ -113,8 +113,8 @@ def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cl
         ledger.clear(Symptom.DELAYED, name, target.answered_at)
     elif series.level - min(series.values) < MAX_EVEN_SPREAD * series.level and common_share < 1 - MIN_LATE_SHARE:
         onset = max([series.since, *(t for t, ms in target.late if ms * ROUND_TRIP.ratio < series.level)])
-        alone = cluster.get_probe(name, "direct").path_ms is None
-        ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, alone=alone)
+        is_standalone = cluster.get_probe(name, "direct").path_ms is None
+        ledger.report(Symptom.DELAYED, name, onset, value=series.level, baseline=series.expected, alone=is_standalone)
     if ledger.find(Symptom.DELAYED, name):  # these late answers are explained
         target.late.clear()
 
@@ -131,8 +131,10 @@ def _evaluate_lateness(
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # a single answer may be late at any time
-        alone = _is_slower_than_others(target, fresh)
-        ledger.report(Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=alone)
+        is_standalone = _is_slower_than_others(target, fresh)
+        ledger.report(
+            Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=is_standalone
+        )
         if delays[-2] > MAX_CPU_WAIT_MS:  # lost packets wait ever longer
             ledger.report(Symptom.LONG_TAIL, name, onset, value=delays[-1])
     elif target.late_share <= max(highest_share, MIN_LATE_SHARE / MIN_LATE_EXCESS):

@@ -42,15 +42,15 @@ class SlowScoreDetector(Detector):
         """Evaluate the scores that have just risen. If those of all disks rise, their host is slow and no disk is."""
         if ledger.noise.is_void(Signal.PD):
             return
-        described = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
-        fresh = [(name, pd) for name, pd in described.items() if self._samples.take(name, pd.at)]
+        pd_stores = {n: s.pd for n, s in cluster.stores.items() if s.pd is not None}
+        fresh = [(name, pd) for name, pd in pd_stores.items() if self._samples.take(name, pd.at)]
         if not fresh:
             return
-        rising = {n for n, pd in described.items() if self._has_risen((n, None), pd.slow_score or 0, pd.at)}
-        for name, pd in described.items():
-            is_rising = name in rising and not len(rising) == len(described) > 1
+        rising_stores = {n for n, pd in pd_stores.items() if self._has_risen((n, None), pd.slow_score or 0, pd.at)}
+        for name, pd in pd_stores.items():
+            is_rising = name in rising_stores and not len(rising_stores) == len(pd_stores) > 1
             self._evaluate_disk(cluster, cluster.stores[name], pd, is_rising, ledger)
-        names = {pd.id: name for name, pd in described.items()}
+        names = {pd.id: name for name, pd in pd_stores.items()}
         for name, pd in fresh:
             is_first = name not in self._slow_links
             scores = {peer: score for peer, score in pd.network_scores.items() if names.get(peer, name) != name}
@@ -61,8 +61,8 @@ class SlowScoreDetector(Detector):
             self._slow_links[name] = {frozenset((name, names[peer])) for peer in slow}
         links = set[Link]().union(*self._slow_links.values())
         if (centre := find_common_store(links, cluster.stores)) is not None:
-            alone = not _is_scraped(cluster.stores[centre], cluster.t, "net_n/")
-            ledger.report(Symptom.NETWORK_SCORE, centre, cluster.t - HEARTBEAT_PERIOD_S, alone=alone)
+            is_standalone = not _is_scraped(cluster.stores[centre], cluster.t, "net_n/")
+            ledger.report(Symptom.NETWORK_SCORE, centre, cluster.t - HEARTBEAT_PERIOD_S, alone=is_standalone)
         ledger.clear_all((Symptom.NETWORK_SCORE,), but=frozenset[str]().union(*links))
 
     def _has_risen(self, key: tuple[str, int | None], score: int, at: float) -> bool:
@@ -81,14 +81,14 @@ class SlowScoreDetector(Detector):
         is_healthy = score < MIN_SCORE or (writes and not _has_slow_writes(store, cluster, ledger))
         if not is_healthy and (is_rising or (score >= MAX_SCORE and ledger.find(Symptom.SLOW_SCORE, name))):
             # A score that is high already rises with every hiccup. A store that is not probed is on another host.
-            alone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
+            is_standalone = not is_scraped or pd.at - self._healthy_at.get(name, -math.inf) <= RECENT_RISE_S
             onset = pd.at - HEARTBEAT_PERIOD_S
             ledger.report(
                 Symptom.SLOW_SCORE,
                 name,
                 onset,
                 value=score,
-                alone=alone,
+                alone=is_standalone,
                 is_extreme=not cluster.get_port_probe(name).at,
             )
         else:
@@ -98,9 +98,9 @@ class SlowScoreDetector(Detector):
 def _has_slow_writes(store: Store, cluster: Cluster, ledger: Ledger) -> bool:
     """Return whether a store writes slower than it did, or than all others: it may have been slow from the start."""
     waits = {n: calculate_mean_ms(s.metrics, "append_s", "append_n") for n, s in cluster.stores.items() if s.metrics}
-    own = waits.pop(store.name, None) or 0.0
-    others = max(filter(None, waits.values()), default=math.inf)
-    is_slowest = own >= max(others * WAIT_TUNING.ratio, others + WAIT_TUNING.least)
+    own_wait = waits.pop(store.name, None) or 0.0
+    longest_other_wait = max(filter(None, waits.values()), default=math.inf)
+    is_slowest = own_wait >= max(longest_other_wait * WAIT_TUNING.ratio, longest_other_wait + WAIT_TUNING.least)
     return is_slowest or ledger.find(Symptom.DISK_WAITS, store.name) is not None
 
 

@@ -39,24 +39,24 @@ class StoreLinksDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
-        scraped = self._samples.take_scrapes(cluster)
-        names = {str(s.pd.id): n for n, s in cluster.stores.items() if s.pd is not None} if scraped else {}
-        for name, m in scraped:
+        new_scrapes = self._samples.take_scrapes(cluster)
+        names = {str(s.pd.id): n for n, s in cluster.stores.items() if s.pd is not None} if new_scrapes else {}
+        for name, m in new_scrapes:
             self._reports[name] = m.at, self._find_bad_links(name, m, names)
             if m.rates.get("pd_failures"):
                 ledger.report(Symptom.PD_LOST, name, find_middle(m))
             else:
                 ledger.clear(Symptom.PD_LOST, name, find_middle(m))
-        if scraped:
+        if new_scrapes:
             for symptom in (Symptom.PEERS_LOST, Symptom.PEERS_SLOW):
-                self._evaluate_links(symptom, find_middle(scraped[-1][1]), cluster, ledger)
+                self._evaluate_links(symptom, find_middle(new_scrapes[-1][1]), cluster, ledger)
 
     def _find_bad_links(self, name: str, m: StoreMetrics, names: Mapping[str, str]) -> dict[str, Symptom]:
         peers = (key.removeprefix("net_n/") for key in m.rates if key.startswith("net_n/"))
-        evaluated = (
+        evaluated_links = (
             (names[peer], self._evaluate_link(name, peer, m)) for peer in peers if names.get(peer, name) != name
         )
-        return {peer: symptom for peer, symptom in evaluated if symptom is not None}
+        return {peer: symptom for peer, symptom in evaluated_links if symptom is not None}
 
     def _evaluate_link(self, name: str, peer: str, m: StoreMetrics) -> Symptom | None:
         """Return what is wrong with one link, by the tests a second and their mean duration."""

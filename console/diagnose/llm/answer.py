@@ -63,15 +63,15 @@ def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         remedy = 'a local server needs diagnose.api = "openai" to enforce it'
         raise DiagnosisError(f"the answer does not match the schema: {format_error(error)}; {remedy}") from error
-    given = set(bundle.ids)
-    cited = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
+    given_ids = set(bundle.ids)
+    cited_ids = {i for h in raw.hypotheses for i in (*h.supporting, *h.contradicting)}
     doubts = []
-    if cited - given:
+    if cited_ids - given_ids:
         doubts.append("cites evidence that does not exist")
-    named = (raw.component, *(h.component for h in raw.hypotheses))
-    if any(_find_component(part, bundle) is None for names in named for part in names.split(",")):
+    named_components = (raw.component, *(h.component for h in raw.hypotheses))
+    if any(_find_component(part, bundle) is None for names in named_components for part in names.split(",")):
         doubts.append("names a component that does not exist")
-    if not cited & given:
+    if not cited_ids & given_ids:
         doubts.append("cites no evidence")
     if raw.fault not in DIAGNOSIS_WORDS:
         doubts.append("names a fault outside the catalogue")
@@ -88,8 +88,10 @@ def _find_component(name: str, bundle: Bundle) -> str | None:
 
 def _join_components(names_text: str, bundle: Bundle) -> str:
     """Return the components that exist among the named ones, so that no invented name is shown."""
-    found = [name for part in names_text.split(",")[:20] if (name := _find_component(part, bundle)) is not None]
-    return ",".join(found) or NO_COMPONENT
+    component_names = [
+        name for part in names_text.split(",")[:20] if (name := _find_component(part, bundle)) is not None
+    ]
+    return ",".join(component_names) or NO_COMPONENT
 
 
 def _read_fault(word: str) -> str:
@@ -136,10 +138,14 @@ def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
 
 def _list_commands(fault: str, name: str, bundle: Bundle) -> tuple[str, ...]:
     """Return the console's own commands for such a fault; the model's suggestions are kept apart."""
-    known = bundle.components.get(name)
-    if known is None or fault not in load_signatures():
+    known_component = bundle.components.get(name)
+    if known_component is None or fault not in load_signatures():
         return ()
-    return tuple(fill_commands(load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known.platform)), known))
+    return tuple(
+        fill_commands(
+            load_signatures()[fault].adapt_to(TYPICAL_CLUES, load_traits(known_component.platform)), known_component
+        )
+    )
 
 
 def _clamp_share(value: float) -> float:

@@ -90,7 +90,7 @@ def build_bundle(
 ) -> Bundle:
     """Return the bundle of an incident: timeline, topology, changes from the baseline, probes, regions, gaps, changes
     in repositories, earlier tickets, logs. Without `calm`, only the throughput has a baseline."""
-    known = _map_components(incident, cluster)
+    known_components = _map_components(incident, cluster)
     lines = _Lines()
     zero = incident.began
     baseline = calm.find_baseline(incident.began) if calm else {}
@@ -101,8 +101,8 @@ def build_bundle(
     )
     lines.add_heading("TIMELINE")
     for f in sorted(incident.findings, key=lambda f: f.seen)[:MAX_FINDINGS]:
-        ended = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
-        lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{ended}")
+        end_text = "" if f.cleared is None else f", gone at {f.cleared - zero:+.1f}"
+        lines.add_evidence(f"{f.seen - zero:+.1f} {name_vantage(f.vantage.value, cluster)}: {f.text}{end_text}")
     _add_topology(lines, cluster, zero)
     _add_load(lines, cluster, zero, baseline)
     _add_probes(lines, cluster, zero, baseline)
@@ -121,35 +121,35 @@ def build_bundle(
         for line in tail[-6:]:
             lines.add_evidence(_LONG_NUMBERS.sub("#", clean_line(line, 160)))
     budget = int(TOKEN_BUDGET * CHARS_PER_TOKEN) - FRAME_LENGTH
-    names = _list_names(known, int(budget * MAX_NAMES_SHARE))
+    names = _list_names(known_components, int(budget * MAX_NAMES_SHARE))
     text = lines.join_lines(budget - measure_size(names) - 1)
-    return Bundle(f"{text}\n{names}", tuple(i for i in lines.ids if f"\n[{i}] " in text), known)
+    return Bundle(f"{text}\n{names}", tuple(i for i in lines.ids if f"\n[{i}] " in text), known_components)
 
 
 def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComponent]:
     """Return every component by a unique safe name; those of the incident come first, so that a cut spares them."""
-    everything = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
-    known: dict[str, KnownComponent] = {}
-    for name in sorted(everything, key=lambda n: n not in incident.components):
+    all_names = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
+    known_components: dict[str, KnownComponent] = {}
+    for name in sorted(all_names, key=lambda n: n not in incident.components):
         safe_name = _UNSAFE_CHARACTERS.sub("_", clean_line(name, MAX_NAME)) or "_"
-        if safe_name in known:
-            safe_name = f"{safe_name[: MAX_NAME - 6]}~{len(known)}"
-        known[safe_name] = find_component(name, cluster)
-    return known
+        if safe_name in known_components:
+            safe_name = f"{safe_name[: MAX_NAME - 6]}~{len(known_components)}"
+        known_components[safe_name] = find_component(name, cluster)
+    return known_components
 
 
 def _list_names(known: Iterable[str], room: int) -> str:
     """Return the list of component names, as far as there is room, in an order that gives no suspect away."""
     head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
     names = []
-    more = ""
+    overflow_text = ""
     for name in known:
         room -= measure_size(name) + 2
         if room < len(head):
-            more = " (and more)"
+            overflow_text = " (and more)"
             break
         names.append(name)
-    return ", ".join((head, *sorted(names, key=natural_sort_key))) + more
+    return ", ".join((head, *sorted(names, key=natural_sort_key))) + overflow_text
 
 
 class _Lines:
@@ -167,15 +167,15 @@ class _Lines:
 
     def join_lines(self, limit: int) -> str:
         """Return all lines, or as many as the budget allows; the most important ones come first."""
-        kept = []
+        kept_lines = []
         size = 0
         for line in self._lines:
             size += measure_size(line) + 1
             if size > limit:
-                kept.append("(cut: budget)")
+                kept_lines.append("(cut: budget)")
                 break
-            kept.append(line)
-        return "\n".join(kept)
+            kept_lines.append(line)
+        return "\n".join(kept_lines)
 
 
 def _add_topology(lines: _Lines, cluster: Cluster, zero: float) -> None:
@@ -213,9 +213,9 @@ def _add_load(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[st
         stats = cluster.instances[name].stats
         if stats and stats.cpu_pct is not None and cluster.instances[name].state == "running":
             # The engine sums the throttled time over all threads, so it is no share of the time.
-            throttled = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
+            throttled_text = ", held back by its CPU quota" if (stats.throttled_pct or 0) >= MIN_THROTTLED_PCT else ""
             cpu = f"CPU {stats.cpu_pct:.0f} % of a core{_format_baseline(baseline.get(f'{name} CPU'))}"
-            lines.add_evidence(f"{name}: {cpu}{throttled}, memory {stats.mem >> 20} MiB")
+            lines.add_evidence(f"{name}: {cpu}{throttled_text}, memory {stats.mem >> 20} MiB")
 
 
 def _format_baseline(value: float | None) -> str:
@@ -240,8 +240,8 @@ def _add_probes(lines: _Lines, cluster: Cluster, zero: float, baseline: Mapping[
             since = "" if probe.down_since is None else f" since {probe.down_since - zero:+.1f}"
             lines.add_evidence(f"{name}: {probe.reach.value}{since}")
     for name in sorted(cluster.members, key=natural_sort_key):
-        if sick := sorted(n for n, ok in cluster.members[name].health.items() if not ok):
-            lines.add_evidence(f"{name} cannot reach {', '.join(sick)}")
+        if unhealthy_members := sorted(n for n, ok in cluster.members[name].health.items() if not ok):
+            lines.add_evidence(f"{name} cannot reach {', '.join(unhealthy_members)}")
 
 
 def _add_regions(lines: _Lines, cluster: Cluster) -> None:
@@ -255,10 +255,10 @@ def _add_regions(lines: _Lines, cluster: Cluster) -> None:
 
 
 def _add_collection_gaps(lines: _Lines, cluster: Cluster, zero: float) -> None:
-    lost = [s for s in cluster.sources.values() if not s.ok]
+    lost_sources = [s for s in cluster.sources.values() if not s.ok]
     lines.add_heading("COLLECTION GAPS")
-    if not lost:
+    if not lost_sources:
         lines.add_evidence("none: every source of observations answers")
-    for source in lost:
+    for source in lost_sources:
         since = "the start" if source.last_ok is None else f"{source.last_ok - zero:+.1f}"
         lines.add_evidence(f"{source.name}: nothing since {since}: {source.error}")

@@ -178,10 +178,10 @@ class Block:
     def arguments(self) -> dict[str, Any]:
         """The arguments of a tool call; empty if they cannot be read."""
         try:
-            asked = clean_structure(msgspec.json.decode("".join(self.parts) or "{}"))
+            tool_input = clean_structure(msgspec.json.decode("".join(self.parts) or "{}"))
         except (msgspec.DecodeError, ValueError, RecursionError):
             return {}
-        return asked if isinstance(asked, dict) else {}
+        return tool_input if isinstance(tool_input, dict) else {}
 
     def build_request_block(self) -> dict[str, Any]:
         """Return the block as the next request repeats it."""
@@ -261,20 +261,20 @@ class Message:
         self.blocks[index] = Block(begun.type, begun.id, clean_line(begun.name, 40), parts, data=begun.data)
 
     def _add_delta(self, index: int, delta: _Delta) -> list[Chunk]:
-        more = delta.text or delta.thinking or delta.partial_json
+        delta_text = delta.text or delta.thinking or delta.partial_json
         block = self.blocks.get(index)
         if block is None:
             return []
         block.signature += delta.signature
-        if not more:
+        if not delta_text:
             return []
-        block.parts.append(more)
-        self._written += len(more)
+        block.parts.append(delta_text)
+        self._written += len(delta_text)
         if self._written > MAX_TEXT_LENGTH:
             raise DiagnosisError("the answer is too long; the text so far is kept")
         if block.kind != "text":
             return self._report_thinking()
-        narrative = clean_block(self._narrative.add_text(more))
+        narrative = clean_block(self._narrative.add_text(delta_text))
         self._has_text = self._has_text or bool(narrative)
         return [NarrativeText(narrative)] if narrative else []
 

@@ -121,12 +121,12 @@ class ModelClient:
             faults: The catalogue, which defines the words of the answer.
         """
         schema = build_answer_schema(bundle if self.settings.is_local else None)
-        asked = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
+        request = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
-            asked["tools"] = list(MODEL_TOOLS)
+            request["tools"] = list(MODEL_TOOLS)
         if "haiku" in self.settings.model:
-            asked["thinking"] = {"type": "disabled"}  # the first text comes sooner; larger models do not allow it
-        return asked
+            request["thinking"] = {"type": "disabled"}  # the first text comes sooner; larger models do not allow it
+        return request
 
     def _build_question(self, system: str, text: str, schema: Mapping[str, Any]) -> dict[str, Any]:
         return {
@@ -140,13 +140,13 @@ class ModelClient:
     def to_wire_format(self, asked: Mapping[str, Any]) -> dict[str, Any]:
         """Return a request exactly as it is sent."""
         if not self.settings.is_local:
-            sent = {**asked, "stream": True}
+            payload = {**asked, "stream": True}
             if _MODEL_WITHOUT_EFFORT.search(asked["model"]):
-                output_format = sent.pop("output_config").get("format")
+                output_format = payload.pop("output_config").get("format")
                 if output_format:
-                    sent |= {"output_config": {"format": output_format}}
-            return sent
-        sent = {
+                    payload |= {"output_config": {"format": output_format}}
+            return payload
+        payload = {
             "model": asked["model"],
             "max_tokens": asked["max_tokens"],
             "temperature": LOCAL_TEMPERATURE,
@@ -156,8 +156,8 @@ class ModelClient:
         }
         if wanted := asked["output_config"].get("format"):
             schema = {"name": "answer", "strict": True, "schema": wanted["schema"]}
-            sent["response_format"] = {"type": "json_schema", "json_schema": schema}
-        return sent
+            payload["response_format"] = {"type": "json_schema", "json_schema": schema}
+        return payload
 
     async def stream_diagnosis(
         self, bundle: Bundle, faults: Mapping[str, Fault], look: Looker | None = None
@@ -192,8 +192,8 @@ class ModelClient:
                 async for progress in self._stream_rounds(asked, fence, look):
                     yield progress
         except TimeoutError as error:
-            why = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
-            raise DiagnosisError(why) from error
+            reason = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
+            raise DiagnosisError(reason) from error
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.UnsupportedProtocol, httpx.InvalidURL) as error:
             raise DiagnosisError(self._describe_unreachable(error)) from error
         except httpx.HTTPError as error:
@@ -205,7 +205,7 @@ class ModelClient:
         self, asked: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request; after each tool call of the model send another one, up to the limit."""
-        looked = 0
+        tool_call_count = 0
         usage = TokenUsage(0, 0)
         if look is None:
             asked.pop("tools", None)
@@ -224,17 +224,19 @@ class ModelClient:
                 break
             results = []
             for call in message.calls:
-                looked += 1
+                tool_call_count += 1
                 line = (
-                    await look(call.name, call.arguments) if looked <= self.settings.looks else "no more looks are left"
+                    await look(call.name, call.arguments)
+                    if tool_call_count <= self.settings.looks
+                    else "no more looks are left"
                 )
                 yield ToolCall(call.name, call.arguments, line)
-                fenced = fence_text(fence, line)
-                results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced})
+                fenced_line = fence_text(fence, line)
+                results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced_line})
             said_so_far = [block.build_request_block() for block in message.blocks.values()]
             turns = [{"role": "assistant", "content": said_so_far}, {"role": "user", "content": results}]
             asked["messages"] = [*asked["messages"], *turns]
-            if looked >= self.settings.looks:
+            if tool_call_count >= self.settings.looks:
                 asked["tool_choice"] = {"type": "none"}
         check_complete(message)
         yield message
@@ -338,8 +340,8 @@ def _describe_status_error(error: Any) -> str:
     """Return the API's own message; an error within a running stream has status 200."""
     line = getattr(error, "api_message", None) or getattr(error, "message", None) or str(error)
     kind = getattr(error, "type", None) or "error"
-    where = "in the middle of the answer" if error.status_code == 200 else f"status {error.status_code}"
-    return clean_line(f"{kind}, {where}: {line}", 200)
+    detail = "in the middle of the answer" if error.status_code == 200 else f"status {error.status_code}"
+    return clean_line(f"{kind}, {detail}: {line}", 200)
 
 
 def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:

@@ -90,11 +90,13 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def adapt_to(self, clues: Container[str], traits: Traits | None = None) -> Signature:
         """Return the signature with the texts that fit these clues and a platform, or the default one."""
         changes = {k: v for clue, fields in self.when.items() if clue in clues for k, v in fields.items()}
-        adapted = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
+        adapted_signature = msgspec.convert({**msgspec.structs.asdict(self), **changes}, Signature) if changes else self
         traits = traits or load_traits()
-        lines = (c if c.startswith("pd-ctl ") else traits.commands.get(Action(c), "") for c in adapted.commands)
-        wording = traits.wording.get(adapted.topic, {})
-        return msgspec.structs.replace(adapted, commands=tuple(filter(None, lines)), **wording)
+        lines = (
+            c if c.startswith("pd-ctl ") else traits.commands.get(Action(c), "") for c in adapted_signature.commands
+        )
+        wording = traits.wording.get(adapted_signature.topic, {})
+        return msgspec.structs.replace(adapted_signature, commands=tuple(filter(None, lines)), **wording)
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:
@@ -105,9 +107,9 @@ def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, A
     """
     fields = {name: value for name, value in table.items() if name != "like"}
     try:
-        shared = {clue: weight for group in table.get("like", ()) for clue, weight in groups[group].items()}
+        shared_weights = {clue: weight for group in table.get("like", ()) for clue, weight in groups[group].items()}
         signature = msgspec.convert(
-            {**fields, "fault": fault, "weights": shared | fields.get("weights", {})}, Signature
+            {**fields, "fault": fault, "weights": shared_weights | fields.get("weights", {})}, Signature
         )
         signature.adapt_to(signature.when)
     except (KeyError, ValueError) as error:

@@ -18,7 +18,7 @@ def discover(discover_system: bool = True) -> Any:
 
     from console import __version__
 
-    discovered = initialize_discovery_result("chaos-console", __version__, "tikv")
-    discovered["activities"].extend(discover_actions("console.experiments.chaostoolkit.actions"))
-    discovered["activities"].extend(discover_probes("console.experiments.chaostoolkit.probes"))
-    return discovered
+    discovery = initialize_discovery_result("chaos-console", __version__, "tikv")
+    discovery["activities"].extend(discover_actions("console.experiments.chaostoolkit.actions"))
+    discovery["activities"].extend(discover_probes("console.experiments.chaostoolkit.probes"))
+    return discovery

@@ -14,25 +14,25 @@ DEADLINE_S = 120.0
 
 def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple[int, ...] = (0,)) -> Any:
     """Run one command with --json and return its answer. `configuration` may name docker_host, project and config."""
-    given = configuration or {}
-    where = [f"--docker-host={given['docker_host']}"] if given.get("docker_host") else []
-    if given.get("project"):
-        where.append(f"--project={given['project']}")
+    options = configuration or {}
+    host_options = [f"--docker-host={options['docker_host']}"] if options.get("docker_host") else []
+    if options.get("project"):
+        host_options.append(f"--project={options['project']}")
     if words[0] in ("revert", "arm", "injections"):
-        where = []  # these know every lab of this machine
-    command = build_own_command("console", *words, *where, "--json")
+        host_options = []  # these know every lab of this machine
+    command = build_own_command("console", *words, *host_options, "--json")
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, timeout=DEADLINE_S, check=False, env=build_own_environment()
         )
     except subprocess.TimeoutExpired as error:
         raise failed(f"{words[0]}: no end within {DEADLINE_S:g} s") from error
-    if done.returncode not in ok:
-        raise failed(done.stderr.strip() or f"{words[0]}: exit code {done.returncode}")
+    if result.returncode not in ok:
+        raise failed(result.stderr.strip() or f"{words[0]}: exit code {result.returncode}")
     try:
-        return json.loads(done.stdout)
+        return json.loads(result.stdout)
     except ValueError as error:
-        raise failed(f"{words[0]}: no JSON: {done.stdout[:200]!r}") from error
+        raise failed(f"{words[0]}: no JSON: {result.stdout[:200]!r}") from error
 
 
 def failed(sentence: str) -> Exception:

@@ -89,12 +89,12 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
 
 def build_reopen_options(options: Options, session: Session) -> dict[str, Any]:
     """Return the options for the session of a resumed campaign. They name its cluster, so that no other one is used."""
-    simulated = session.resources.embedded
+    is_simulated = session.resources.embedded
     instances = session.resources.plan.instances
     return {
-        "sim": simulated,
-        "project": None if simulated else session.resources.project,
-        "docker_host": instances.address if instances is not None and not simulated else None,
+        "sim": is_simulated,
+        "project": None if is_simulated else session.resources.project,
+        "docker_host": instances.address if instances is not None and not is_simulated else None,
         "seed": options.seed,
         "speed": options.speed,
         "blind": options.blind,
@@ -123,8 +123,8 @@ class CampaignRunner:
 
     async def run(self) -> CampaignState:
         """Run the campaign until it ends or must stop. Raises CampaignError, StorageError."""
-        if other := await campaigns.claim_campaign(self.db, self.id, self._holder_name):
-            raise CampaignError(f"campaign {self.id} is being carried out by {other}")
+        if other_holder := await campaigns.claim_campaign(self.db, self.id, self._holder_name):
+            raise CampaignError(f"campaign {self.id} is being carried out by {other_holder}")
         main = asyncio.current_task()
         assert main is not None
         beat = asyncio.create_task(self._keep_lease(main), name="campaign")
@@ -181,12 +181,12 @@ class CampaignRunner:
                 return await self._end_campaign(CampaignState.DONE, "")
             experiment = restore_experiment(item).add_approver(self.approver)
             total = sum((i.spent for i in rows), CampaignSpending())
-            if why := check_budget(self._budget, total, experiment):
-                return await self._end_campaign(CampaignState.STOPPED, why)
+            if reason := check_budget(self._budget, total, experiment):
+                return await self._end_campaign(CampaignState.STOPPED, reason)
             self.listener.on_run_start(item, 1 + max(i.seq for i in rows))
             run = await self._run_item(item, experiment)
-            if stopped := await self._record_result(item, run):
-                return await self._end_campaign(*stopped)
+            if stop_reason := await self._record_result(item, run):
+                return await self._end_campaign(*stop_reason)
 
     async def _replan_interrupted(self) -> None:
         """Plan every unfinished run again.
@@ -196,9 +196,9 @@ class CampaignRunner:
         latest = {i.seq: i for i in await campaigns.list_items(self.db, self.id)}
         for item in latest.values():
             if item.state is ItemState.RUNNING:
-                why = "interrupted: its process ended before the campaign did"
-                await campaigns.end_item(self.db, self.id, item, ItemState.STOPPED, why)
-                self.listener.on_message(f"{item.label}: {why}; run {item.run or 'not begun'}; it is run again")
+                reason = "interrupted: its process ended before the campaign did"
+                await campaigns.end_item(self.db, self.id, item, ItemState.STOPPED, reason)
+                self.listener.on_message(f"{item.label}: {reason}; run {item.run or 'not begun'}; it is run again")
             if item.state in (ItemState.RUNNING, ItemState.STOPPED):
                 await campaigns.plan_retry(self.db, self.id, item)
 
@@ -232,10 +232,10 @@ class CampaignRunner:
     async def _record_result(self, item: StoredItem, run: Run) -> tuple[CampaignState, str] | None:
         """Store how a run ended. Returns how the campaign ends with it, or None if it goes on."""
         assert self.session.resources.actor is not None
-        halted = self.session.resources.actor.disarmed
+        halt_reason = self.session.resources.actor.disarmed
         if run.refused in NOT_READY_CODES:
             not_ready = run.refused
-        elif halted:
+        elif halt_reason:
             not_ready = "DISARMED"
         else:
             not_ready = ""
@@ -271,11 +271,11 @@ class CampaignRunner:
 
     async def _record_interruption(self) -> None:
         """Record an interruption by a signal before the process exits."""
-        why = "interrupted by a signal"
+        reason = "interrupted by a signal"
         with contextlib.suppress(StorageError):
             if self._current_item is not None:
-                await campaigns.end_item(self.db, self.id, self._current_item, ItemState.STOPPED, why)
-            await campaigns.set_campaign_state(self.db, self.id, CampaignState.INTERRUPTED, why)
+                await campaigns.end_item(self.db, self.id, self._current_item, ItemState.STOPPED, reason)
+            await campaigns.set_campaign_state(self.db, self.id, CampaignState.INTERRUPTED, reason)
 
 
 def restore_experiment(item: StoredItem) -> Experiment:
@@ -286,7 +286,7 @@ def restore_experiment(item: StoredItem) -> Experiment:
         )
     except (ReadingError, KeyError, TypeError) as error:
         raise CampaignError(f"{item.label} can no longer be run: its secrets are not in its file: {error}") from error
-    checked = check_experiment(ExperimentDocument(item.source, raw))
-    if isinstance(checked, Experiment):
-        return checked
-    raise CampaignError(f"{item.label} can no longer be run: {checked[0]}")
+    result = check_experiment(ExperimentDocument(item.source, raw))
+    if isinstance(result, Experiment):
+        return result
+    raise CampaignError(f"{item.label} can no longer be run: {result[0]}")

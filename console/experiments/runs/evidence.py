@@ -75,6 +75,6 @@ async def _read_settings(lab: Lab, instance: InstanceFacts) -> object:
 
 
 def _list_hosts(instances: Sequence[InstanceFacts]) -> tuple[str, ...]:
-    published = {host for instance in instances for host, _ in instance.published.values()}
-    hosts = published | {instance.host for instance in instances}
+    published_hosts = {host for instance in instances for host, _ in instance.published.values()}
+    hosts = published_hosts | {instance.host for instance in instances}
     return tuple(sorted(host for host in hosts if host and not host.startswith("127.")))

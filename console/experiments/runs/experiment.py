@@ -128,11 +128,11 @@ class SessionContext:
 
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:
         # The file's blast radius can narrow what the console allows, but never widen it.
-        narrowed = replace(request, limit=self._experiment.max_targets)
-        done = await self._session.operations.inject(narrowed)
-        if not isinstance(done, Refusal):
-            self._injections += done
-        return done
+        narrowed_request = replace(request, limit=self._experiment.max_targets)
+        result = await self._session.operations.inject(narrowed_request)
+        if not isinstance(result, Refusal):
+            self._injections += result
+        return result
 
     async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
         ids = [injection.id for injection in self._injections if kind in ("", injection.kind)]
@@ -250,8 +250,8 @@ async def run_experiment(
         finally:
             await context.close_toolkit()
     except BaseException as error:
-        why = "interrupted" if isinstance(error, asyncio.CancelledError) else f"{type(error).__name__}: {error}"
-        await started_runs.record_failure(db, run_id, clean_line(why, 300))
+        reason = "interrupted" if isinstance(error, asyncio.CancelledError) else f"{type(error).__name__}: {error}"
+        await started_runs.record_failure(db, run_id, clean_line(reason, 300))
         raise
 
 
@@ -295,9 +295,9 @@ async def _run_and_store(
         state.refusal = Refusal("INVALID", unusable)
     elif experiment.lab is not None and not has_own_lab:
         state.refusal = Refusal("OWN_LAB", "it describes a scratch lab, which only `experiment run` starts for it")
-    elif (disarmed := find_disarmed_refusal(session, experiment)) is not None:
-        state.refusal = disarmed  # a campaign needs a run, by which it is interrupted and later resumed
-        await audit_refusal(session, experiment, disarmed)
+    elif (refusal := find_disarmed_refusal(session, experiment)) is not None:
+        state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
+        await audit_refusal(session, experiment, refusal)
     elif not has_own_lab and not await _may_widen(db, experiment):
         smaller = experiment.widens or experiment.title
         state.refusal = Refusal(
@@ -367,8 +367,12 @@ async def _find_scratch(session: Session) -> ScratchRecord | None:
 
 def _name_source(experiment: Experiment) -> str:
     """Return the name of an experiment of the library, and the path of any other."""
-    own = library.find_experiment(experiment.name)
-    return experiment.name if own is not None and str(own) == experiment.source else experiment.source
+    library_experiment = library.find_experiment(experiment.name)
+    return (
+        experiment.name
+        if library_experiment is not None and str(library_experiment) == experiment.source
+        else experiment.source
+    )
 
 
 def _build_rerun_command(session: Session, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
@@ -417,10 +421,10 @@ def _build_seed_option(session: Session) -> list[str]:
 
 def _describe_conditions(session: Session) -> str:
     speed = session.resources.clock.speed
-    hurried = (
+    speed_note = (
         f", {speed:g} times as fast as real time: this machine's own delays count {speed:g}-fold" if speed > 1 else ""
     )
-    return " ".join([f"chaos-console {__version__}", *_build_seed_option(session)]) + hurried
+    return " ".join([f"chaos-console {__version__}", *_build_seed_option(session)]) + speed_note
 
 
 async def _may_widen(db: Database, experiment: Experiment) -> bool:
@@ -480,13 +484,13 @@ def write_run_files(
 
 def _cut_record(record: Path, span: tuple[float, float]) -> list[str]:
     """Return the lines of the flight record from the time of the run, with its header."""
-    kept: list[str] = []
+    kept_lines: list[str] = []
     with contextlib.suppress(RecordError):  # an old part may be removed meanwhile
         for line in (raw.decode(errors="replace") for part in list_parts(record) for raw in read_lines(part)):
             try:
                 t = json.loads(line).get("t")
             except (ValueError, AttributeError):
                 continue
-            if not kept or (isinstance(t, (int, float)) and span[0] <= t <= span[1]):
-                kept.append(line)
-    return kept
+            if not kept_lines or (isinstance(t, (int, float)) and span[0] <= t <= span[1]):
+                kept_lines.append(line)
+    return kept_lines

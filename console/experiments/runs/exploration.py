@@ -172,8 +172,8 @@ class Exploration:
         await self._start_crashed([*result.rounds, *result.tries][-1])
         await self._wait_until_calm()
         self._watched_since = self._session.now()
-        unlimited = replace(self._plan.budget, time_s=None)
-        run = await self._run_schedule(f"try {len(result.tries) + 1}", schedule, unlimited)
+        unlimited_budget = replace(self._plan.budget, time_s=None)
+        run = await self._run_schedule(f"try {len(result.tries) + 1}", schedule, unlimited_budget)
         result.tries.append(run)
         if run.exit_code in (ExitCode.ROLLBACK, ExitCode.REFUSED):
             raise _StoppedError(f"try {len(result.tries)}: {run.why}")
@@ -188,10 +188,10 @@ class Exploration:
     async def _start_crashed(self, run: Run) -> None:
         """Start the servers again that crashed in a run, whose archive has their logs by now."""
         lab = self._actor.lab
-        crashed = {crash.component for crash in run.crashes}
+        crashed_components = {crash.component for crash in run.crashes}
         try:
             for instance in await lab.list_instances():
-                if instance.service in crashed and not instance.running:
+                if instance.service in crashed_components and not instance.running:
                     await self._actor.record_action("explore-start", component=instance.service, run=run.id)
                     await lab.at_host(instance.host).repair_instance("start", instance)
                     self._emit("started", f"{instance.service}, which had crashed")

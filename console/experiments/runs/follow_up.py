@@ -61,8 +61,8 @@ async def escalate_run(db: Database, lab: str, folder: Path, run: Run) -> None:
         row = {"id": run.id, "rollback": run.rollback, "on_call": contact, "lab": lab, "why": run.why}
         await audit.append(db, ESCALATION_ACTOR, "escalation", {**row, "severity": severity, "finding": finding})
         ticket = await tickets.record_incident(db, ESCALATION_ACTOR, snapshot)
-        planned = f"the faults of run {run.id}" if is_reverted else ""  # such a ticket counts as no incident
-        await tickets.link_ticket(db, ESCALATION_ACTOR, ticket, injection=planned, run=run.id)
+        injection_text = f"the faults of run {run.id}" if is_reverted else ""  # such a ticket counts as no incident
+        await tickets.link_ticket(db, ESCALATION_ACTOR, ticket, injection=injection_text, run=run.id)
         with suppress(tickets.TicketError):  # the ticket is on hold already
             await tickets.apply_act(db, ESCALATION_ACTOR, ticket, TicketAct.HOLD, f"on call: {contact}")
         # The ticket is about an event, not about a lasting state: it ends at once, and the next event counts again.
@@ -83,13 +83,13 @@ def build_ci_script(run: Run) -> str:
     codes = (
         f"{ExitCode.OK:d} confirmed, {ExitCode.CHECK_FAILED:d} rejected, {ExitCode.REFUSED:d} refused by a safety rule"
     )
-    more = f"{ExitCode.ROLLBACK:d} a revert is not complete, {ExitCode.NOT_RUN:d} it could not run"
+    more_codes = f"{ExitCode.ROLLBACK:d} a revert is not complete, {ExitCode.NOT_RUN:d} it could not run"
     return "\n".join(
         [
             "#!/bin/sh",
             f"# {clean_line(run.experiment.title, 200)}: as run {run.id}, which was {run.status.value}.",
             f"# Ends with {codes},",
-            f"# {more}.",
+            f"# {more_codes}.",
             "set -eu",
             "command -v chaos-console >/dev/null || { echo 'chaos-console is not installed' >&2; exit 127; }",
             f"exec {redact_known_secrets(run.rerun_command)}",

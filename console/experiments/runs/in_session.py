@@ -152,9 +152,9 @@ class LibraryExperiments:
                 self._session, experiment, self._home, self._db, add_step, seen=self._update_status
             )
         except (StorageError, OSError) as error:
-            why = f"the run could not be stored: {error}"
-            self._update_run(status="EXPERIMENT_FAILED", rollback="", why=why)
-            self._session.report_act(f"experiment {experiment.name}: EXPERIMENT_FAILED, {why}")
+            reason = f"the run could not be stored: {error}"
+            self._update_run(status="EXPERIMENT_FAILED", rollback="", why=reason)
+            self._session.report_act(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
             self._update_run(
                 status=run.status.value,
@@ -209,8 +209,8 @@ def _load_library() -> tuple[Experiment, ...]:
     from console.experiments.parser import read_document
     from console.experiments.validation import check_experiment
 
-    checked = (check_experiment(read_document(path)) for path in library.list_files())
-    return tuple(e for e in checked if isinstance(e, Experiment))
+    results = (check_experiment(read_document(path)) for path in library.list_files())
+    return tuple(e for e in results if isinstance(e, Experiment))
 
 
 def _build_entry(e: Experiment) -> ExperimentEntry:

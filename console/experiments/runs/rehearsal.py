@@ -64,17 +64,19 @@ class Rehearsal:
         if self._experiment.approved_by:
             approval = {"title": self._experiment.title, "approved_by": self._experiment.approved_by}
             await audit.append(self._db, "experiment", "approval", approval)
-        done: list[RehearsedStep] = []
+        rehearsed_steps: list[RehearsedStep] = []
         for step in self._experiment.method:
-            planned = await self._plan_step(step)
-            if planned.refusal is None and step.injects:
-                planned = await self._rehearse_step(step, planned, hold_s)
-            done.append(planned)
-            if planned.refusal is not None or planned.outcome not in (None, Outcome.COMPLETE):
+            planned_step = await self._plan_step(step)
+            if planned_step.refusal is None and step.injects:
+                planned_step = await self._rehearse_step(step, planned_step, hold_s)
+            rehearsed_steps.append(planned_step)
+            if planned_step.refusal is not None or planned_step.outcome not in (None, Outcome.COMPLETE):
                 break
-        outcomes = [{"step": d.step, "outcome": d.outcome, "refused": d.refusal and d.refusal.code} for d in done]
+        outcomes = [
+            {"step": d.step, "outcome": d.outcome, "refused": d.refusal and d.refusal.code} for d in rehearsed_steps
+        ]
         await audit.append(self._db, "experiment", "rehearse", {"title": self._experiment.title, "steps": outcomes})
-        return done
+        return rehearsed_steps
 
     async def _check_widening(self) -> Refusal | None:
         """Refuse more than one target until a run with fewer was confirmed."""
@@ -130,11 +132,11 @@ class Rehearsal:
     async def _rehearse_step(self, step: Step, planned: RehearsedStep, hold_s: float) -> RehearsedStep:
         context = SessionContext(self._session, self._experiment)
         try:
-            done = await context.inject(self._build_request(step))
-            if isinstance(done, Refusal):
-                self._emit("refused", f"{step.name}: {done.code}: {done.reason}")
-                return _replace_fields(planned, refusal=done)
-            self._emit("injected", f"{step.kind} on {', '.join(i.component for i in done)}")
+            result = await context.inject(self._build_request(step))
+            if isinstance(result, Refusal):
+                self._emit("refused", f"{step.name}: {result.code}: {result.reason}")
+                return _replace_fields(planned, refusal=result)
+            self._emit("injected", f"{step.kind} on {', '.join(i.component for i in result)}")
             await self._sleep(hold_s)
         finally:
             first = await context.revert("the rehearsal of its step is over")
@@ -142,17 +144,21 @@ class Rehearsal:
         # The injection of a restart has nothing to revert; its revert is still called, and returns at once.
         before = await self._lab.take_snapshot()
         second = await context.revert("the rehearsal repeats the revert")
-        changed = list_differences(before, await self._lab.take_snapshot())
+        differences = list_differences(before, await self._lab.take_snapshot())
         self._emit(
             "put back again",
-            f"changed {', '.join(changed)}" if changed else f"{find_worst_outcome(second)}: it changed nothing",
+            f"changed {', '.join(differences)}" if differences else f"{find_worst_outcome(second)}: it changed nothing",
         )
         outcome = find_worst_outcome([*first, *second])
-        if changed and outcome is Outcome.COMPLETE:
+        if differences and outcome is Outcome.COMPLETE:
             outcome = Outcome.PARTIAL
-        why = f"the second revert changed {', '.join(changed)}" if changed else _describe_results([*first, *second])
-        targets = tuple(sorted(t.service for i in done for t in i.targets))
-        return _replace_fields(planned, targets=targets, outcome=outcome, message=why)
+        reason = (
+            f"the second revert changed {', '.join(differences)}"
+            if differences
+            else _describe_results([*first, *second])
+        )
+        targets = tuple(sorted(t.service for i in result for t in i.targets))
+        return _replace_fields(planned, targets=targets, outcome=outcome, message=reason)
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._session.resources.clock.speed)
@@ -171,10 +177,10 @@ def choose_exit_code(done: Sequence[RehearsedStep]) -> ExitCode:
     """Return 4 for a revert that is not COMPLETE, 3 for a refusal, 6 for a fault that could not be applied, else 0."""
     if any(d.outcome not in (None, Outcome.COMPLETE) for d in done):
         return ExitCode.ROLLBACK
-    refused = [d.refusal.code for d in done if d.refusal is not None]
-    if not refused:
+    refusal_codes = [d.refusal.code for d in done if d.refusal is not None]
+    if not refusal_codes:
         return ExitCode.OK
-    return ExitCode.NOT_RUN if refused[0] == "NOT_APPLIED" else ExitCode.REFUSED
+    return ExitCode.NOT_RUN if refusal_codes[0] == "NOT_APPLIED" else ExitCode.REFUSED
 
 
 # -- what a revert may change -----------------------------------------------------------------------------------------

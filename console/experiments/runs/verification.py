@@ -49,14 +49,14 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
     """Check journal, files, database row and audit log of a run; this needs no cluster."""
     lines = [await _check_journal(db, run, begin)]
     if run is None:
-        why = f"it is {begin.status}: {begin.why}" if begin is not None else "it is not known"
-        return [*lines, CheckResult("files", None, f"{why}; it left no files")]
+        reason = f"it is {begin.status}: {begin.why}" if begin is not None else "it is not known"
+        return [*lines, CheckResult("files", None, f"{reason}; it left no files")]
     lines.append(await asyncio.to_thread(_check_files, run))
     lines.append(await asyncio.to_thread(_check_consistency, run))
     rows = await audit.read_rows(db)
     broken = (await audit.verify(db)).fault
-    mine = [r for r in rows if r.action == "run" and json.loads(r.data).get("id") == run.id]
-    agrees = bool(mine) and json.loads(mine[-1].data).get("status") == run.status
+    run_rows = [r for r in rows if r.action == "run" and json.loads(r.data).get("id") == run.id]
+    agrees = bool(run_rows) and json.loads(run_rows[-1].data).get("status") == run.status
     sentence = broken or (
         "the log is intact, and has this run with its status" if agrees else "the log does not have this run"
     )
@@ -85,8 +85,8 @@ def _check_files(run: StoredRun) -> CheckResult:
 def _check_consistency(run: StoredRun) -> CheckResult:
     """Check that `report.json`, `report.md` and the database row agree."""
     try:
-        written = text_file.read_file(Path(run.folder) / "report.json", caps.OWN_FILE)
-        data = json_text.decode_json(written, caps.OWN_FILE)
+        written_report = text_file.read_file(Path(run.folder) / "report.json", caps.OWN_FILE)
+        data = json_text.decode_json(written_report, caps.OWN_FILE)
         text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
         return CheckResult("report", False, f"cannot be read: {clean_line(error, 200)}")
@@ -109,9 +109,11 @@ def check_cluster(cluster: Cluster) -> list[CheckResult]:
     lines = [_check_component(h) for role in SERVER_ROLES for h in evaluate_components(cluster, role)]
     if cluster.regions.total is None:
         return [*lines, CheckResult("regions", None, "PD has not reported them")]
-    sick = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}
-    sick_peers = ", ".join(f"{n} {k}" for k, n in sorted(sick.items())) or "no missing, down or offline peer"
-    return [*lines, CheckResult("regions", not sick, f"{cluster.regions.total}: {sick_peers}")]
+    unhealthy_counts = {k: n for k, n in cluster.regions.counts.items() if k in UNHEALTHY_PEERS and n}
+    sick_peers = (
+        ", ".join(f"{n} {k}" for k, n in sorted(unhealthy_counts.items())) or "no missing, down or offline peer"
+    )
+    return [*lines, CheckResult("regions", not unhealthy_counts, f"{cluster.regions.total}: {sick_peers}")]
 
 
 def _check_component(h: ComponentHealth) -> CheckResult:
@@ -171,15 +173,15 @@ def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> t
 
     A panic has no time of its own: it gets that of the line before it.
     """
-    during = list[str]()
+    errors_during_run = list[str]()
     after = list[str]()
     at = 0.0
     for line in lines:
         stamp = _ERROR_LINE.match(line)
         at = _parse_time(line, at)
         if (stamp or _PANIC_LINE.match(line)) and at >= began_wall:
-            (after if at > ended_wall else during).append(line)
-    return during, after
+            (after if at > ended_wall else errors_during_run).append(line)
+    return errors_during_run, after
 
 
 def _parse_time(line: str, before: float) -> float:

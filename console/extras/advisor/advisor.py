@@ -126,8 +126,8 @@ class Advisor:
             yield Advice(clean_line(question), mode, status=DiagnosisStatus.FAILED, error=str(bad))
             return
         subject_ticket = ticket or next(iter(request.question.tickets), "")
-        earlier = await self._conversations.list_earlier(subject_ticket)
-        request = replace(_carry_over_subject(request, earlier), ticket=subject_ticket)
+        earlier_turns = await self._conversations.list_earlier(subject_ticket)
+        request = replace(_carry_over_subject(request, earlier_turns), ticket=subject_ticket)
         facts_by_section = await rule_answer.gather_facts(advice_mode, request)
         answer = replace(
             rule_answer.build_answer(advice_mode, clean_line(question), facts_by_section, request),
@@ -135,7 +135,7 @@ class Advisor:
         )
         try:
             async with aclosing(
-                await self._choose_author(answer, advice_mode, request, facts_by_section, earlier)
+                await self._choose_author(answer, advice_mode, request, facts_by_section, earlier_turns)
             ) as growing:
                 async for answer in growing:
                     yield answer
@@ -149,8 +149,8 @@ class Advisor:
         if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
             raise QuestionError(unknown)
         first, _, rest = text.strip().partition(" ")
-        named = mode.takes != "question" and material is None and not self._remote
-        if named and (mode.takes == "file" or (first and has_file(Path(first)))):
+        is_named = mode.takes != "question" and material is None and not self._remote
+        if is_named and (mode.takes == "file" or (first and has_file(Path(first)))):
             if not first:
                 raise QuestionError(f"{mode.name} reads a file: name one, or `-` for standard input")
             if (number := first.removeprefix("#")).isdecimal() and not has_file(Path(first)):
@@ -199,8 +199,8 @@ def is_cluster_needed(question: str, mode: str) -> bool:
     advice_mode = load_modes().get(mode or DEFAULT_MODE)
     if advice_mode is not None and advice_mode.section:
         return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
-    chosen = choose_topic(parse_question(question, None), may_guess=True)  # the cluster's state may decide the topic
-    return chosen is not None and chosen.topic.reads_cluster
+    choice = choose_topic(parse_question(question, None), may_guess=True)  # the cluster's state may decide the topic
+    return choice is not None and choice.topic.reads_cluster
 
 
 async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
@@ -208,12 +208,12 @@ async def _yield_only(answer: Advice) -> AsyncGenerator[Advice, None]:
 
 
 def _find_mode(name: str) -> AdviceMode:
-    known = load_modes()
-    if (name or DEFAULT_MODE) in known:
-        return known[name or DEFAULT_MODE]
-    near = find_nearest(name, known)
-    hint = f"; did you mean {near}?" if near else ""
-    raise QuestionError(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known)})")
+    known_modes = load_modes()
+    if (name or DEFAULT_MODE) in known_modes:
+        return known_modes[name or DEFAULT_MODE]
+    nearest_name = find_nearest(name, known_modes)
+    hint = f"; did you mean {nearest_name}?" if nearest_name else ""
+    raise QuestionError(f"there is no mode {clean_line(name, 40)}{hint} (there are: {', '.join(known_modes)})")
 
 
 async def _read_file(name: str, mode: str) -> AttachedFile:

@@ -27,26 +27,26 @@ HOT_FACTOR = 1.5  # multiple of the mean from which on a store counts as overloa
 
 async def describe_capacity(request: AdviceRequest) -> list[Fact]:
     """Return disk space, its growth and the highest throughput; first the one that the question is about."""
-    found = {
+    facts_by_resource = {
         "space": describe_disk_space(request) if request.cluster_view is not None else [],
         "growth": await describe_growth(request),
         "peak": await compare_with_peak(request),
     }
-    first = found.pop(request.detail, [])
+    first = facts_by_resource.pop(request.detail, [])
     if not first:
-        return [fact for facts in found.values() for fact in facts]
-    return [*first, *found["space"]] if request.detail == "growth" else list(first)
+        return [fact for facts in facts_by_resource.values() for fact in facts]
+    return [*first, *facts_by_resource["space"]] if request.detail == "growth" else list(first)
 
 
 def describe_disk_space(request: AdviceRequest) -> list[Fact]:
     """Return the disk usage of each store according to PD."""
-    found = []
+    facts = []
     for name in sorted(request.view.cluster.stores, key=natural_sort_key):
         pd = request.view.cluster.stores[name].pd
         whole, left = (parse_size(pd.capacity), parse_size(pd.available)) if pd is not None else (None, None)
         if whole and left is not None:
-            found.append(f"{name}: {format_size(left)} of {format_size(whole)} free, {1 - left / whole:.0%} used")
-    return [Fact(format_list(found), format_live_source("PD's list of stores"))] if found else []
+            facts.append(f"{name}: {format_size(left)} of {format_size(whole)} free, {1 - left / whole:.0%} used")
+    return [Fact(format_list(facts), format_live_source("PD's list of stores"))] if facts else []
 
 
 async def describe_growth(request: AdviceRequest) -> list[Fact]:
@@ -84,13 +84,13 @@ def _describe_store_growth(name: str, hours: Sequence[StoreSpace]) -> str:
 
 async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     """Return the highest throughput measured on this cluster, and the present share of it."""
-    measured = await _find_peak(request)
+    peak = await _find_peak(request)
     now = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
-    if measured is None:
+    if peak is None:
         ramp = (Proposal("experiments", "`load-ramp` measures it"),)
         present = "" if now is None else f"Clients reach {now:,.0f} operations/s now. "
         return [Fact(f"{present}No peak has been measured on this cluster.", "runs", ramp)]
-    reached, run = measured
+    reached, run = peak
     if now is None:
         return [Fact(f"The peak is {reached:,.0f} operations/s.", f"run {run}")]
     share = now / reached
@@ -108,11 +108,11 @@ async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
     if request.sources.db is None:
         return None
     try:
-        kept = await runs.list_runs(request.sources.db)
+        stored_runs = await runs.list_runs(request.sources.db)
     except StorageError:
         return None
-    found = None
-    for run in kept:
+    peak = None
+    for run in stored_runs:
         loads = run.facts.get("loads")
         if isinstance(loads, list):
             for load in loads:
@@ -121,22 +121,22 @@ async def _find_peak(request: AdviceRequest) -> tuple[float, str] | None:
                     and load.get("percent") is None
                     and isinstance(load.get("reached"), (int, float))
                 ):
-                    found = float(load["reached"]), run.id
-    return found
+                    peak = float(load["reached"]), run.id
+    return peak
 
 
 def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     """Return what the loss of one more store or PD member would mean for majorities and disks."""
     cluster = request.view.cluster
     stores = list_components(cluster, Role.STORE)
-    well = count_well(cluster, Role.STORE)
+    healthy_count = count_well(cluster, Role.STORE)
     members = list_components(cluster, Role.PD)
     members_well = count_well(cluster, Role.PD)
-    if not stores or well is None:
+    if not stores or healthy_count is None:
         return []
     lines = []
     answers = []
-    for word, names, alive in (("store", stores, well), ("PD member", members, members_well or 0)):
+    for word, names, alive in (("store", stores, healthy_count), ("PD member", members, members_well or 0)):
         number = len(names)
         if word == "PD member":
             spare_count = alive - (number // 2 + 1)
@@ -144,18 +144,18 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
             spare_count = 1
         else:
             spare_count = 0
-        held = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
-        lines.append(f"- {alive} of {pluralize(number, word)} well: {held}")
-        if named := [name for name in request.question.components if name in names]:
-            answers.append(_evaluate_loss(request, named, spare_count))
+        spare_text = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
+        lines.append(f"- {alive} of {pluralize(number, word)} well: {spare_text}")
+        if named_components := [name for name in request.question.components if name in names]:
+            answers.append(_evaluate_loss(request, named_components, spare_count))
     sizes = [
         (parse_size(s.pd.capacity), parse_size(s.pd.available)) for s in cluster.stores.values() if s.pd is not None
     ]
-    whole = [(c, a) for c, a in sizes if c and a is not None]
-    if len(whole) == len(stores) > 3:
-        used = sum(c - a for c, a in whole)
-        left = sum(c for c, _ in whole) - max(c for c, _ in whole)
-        lines.append(f"- without the largest store, the others would be {used / left:.0%} full")
+    known_sizes = [(c, a) for c, a in sizes if c and a is not None]
+    if len(known_sizes) == len(stores) > 3:
+        used_bytes = sum(c - a for c, a in known_sizes)
+        remaining_capacity = sum(c for c, _ in known_sizes) - max(c for c, _ in known_sizes)
+        lines.append(f"- without the largest store, the others would be {used_bytes / remaining_capacity:.0%} full")
     elif len(stores) == 3:
         lines.append("- with three stores, no other store can take the replicas of a lost one; a fourth could")
     return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
@@ -164,9 +164,9 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
 def _evaluate_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) -> str:
     """Return whether the named components, all of one role, may be taken down together."""
     healths = (h for role in (Role.STORE, Role.PD) for h in evaluate_components(request.view.cluster, role))
-    lost = [h.name for h in healths if h.name in named and h.condition is Condition.LOST]
-    if lost and not request.sources.in_drill:
-        return f"Lost already: {join_words(lost)}."
+    lost_components = [h.name for h in healths if h.name in named and h.condition is Condition.LOST]
+    if lost_components and not request.sources.in_drill:
+        return f"Lost already: {join_words(lost_components)}."
     if len(named) <= spare_count:
         return f"{join_words(named)} can be taken down now: a majority remains."
     return f"Do not take {join_words(named)} down now: a majority could be lost."

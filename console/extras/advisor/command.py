@@ -138,15 +138,17 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
     """Return the finished answer; `write` is given each piece of its text as it arrives."""
     material = await _read_standard_input(request.mode) if request.question.split()[:1] == ["-"] else None
     question = request.question.strip().removeprefix("-").strip() if material is not None else request.question
-    written = ""
+    written_text = ""
     async with (
         _open_advisor(options, question, request.mode) as advisor,
         aclosing(advisor.ask(question, request.mode, request.ticket, material)) as growing,
     ):
         async for answer in growing:
-            if answer.text.startswith(written):  # the commands that a model proposes are cut from its text at the end
-                write(answer.text[len(written) :])
-                written = answer.text
+            if answer.text.startswith(
+                written_text
+            ):  # the commands that a model proposes are cut from its text at the end
+                write(answer.text[len(written_text) :])
+                written_text = answer.text
     return answer
 
 

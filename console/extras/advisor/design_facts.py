@@ -76,18 +76,18 @@ def describe_design(request: AdviceRequest) -> list[Fact]:
         section = Fact(f"**{kind.name}**\n\n{steps}", f"{EXTENDING_PAGE}: {kind.name}")
         return [section, *_describe_dependencies(_list_named_packages(steps)[:MAX_PACKAGES])]
     packages = _find_packages(words)
-    found = [
+    facts = [
         *_quote_section(words),
         *(_describe_package(package, words) for package in packages),
         *_describe_dependencies(packages),
     ]
     if packages and not kind.name:
-        found.insert(
+        facts.insert(
             0, Fact("The rules know no such change. These packages only share words with it:", ARCHITECTURE_PAGE)
         )
     head = "No package is named by these words. " if words else ""
     rows = "\n".join(f"- {row.text}" for row in _load_packages().values())
-    return found or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
+    return facts or [Fact(f"{head}Each package imports only from those below it:\n\n{rows}", ARCHITECTURE_PAGE)]
 
 
 def describe_options(request: AdviceRequest) -> list[Fact]:
@@ -131,7 +131,7 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
 def _load_packages() -> dict[str, manual_index.Section]:
     """Return each package's row in the table of packages, without the name of the page."""
     rows = manual_index.list_sections(ARCHITECTURE_PAGE)
-    packages = {found[1]: replace(row, where="") for row in rows if (found := _PACKAGE_ROW.match(row.text))}
+    packages = {match[1]: replace(row, where="") for row in rows if (match := _PACKAGE_ROW.match(row.text))}
     return {package: row for package, row in packages.items() if package != "extras"}  # each extra has a row of its own
 
 

@@ -63,10 +63,10 @@ class FeatureCounts:
             without: The number of the example that is asked and left out, or -1.
         """
         own_label = self._labels[without] if without >= 0 else None
-        known = [f for f in features if self._overall[f] > (own_label is not None)]
-        factors = {label: self._weigh_label(label, known, left_out=label == own_label) for label in scores}
-        ranked = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
-        return [(label, scores[label] * factors[label] / factors[ranked[0]]) for label in ranked]
+        known_features = [f for f in features if self._overall[f] > (own_label is not None)]
+        factors = {label: self._weigh_label(label, known_features, left_out=label == own_label) for label in scores}
+        ranked_labels = sorted(scores, key=lambda label: (-scores[label] * factors[label], label))
+        return [(label, scores[label] * factors[label] / factors[ranked_labels[0]]) for label in ranked_labels]
 
     def has_feature(self, label: Label, feature: str) -> bool:
         """Return whether any example of a label has a feature."""
@@ -109,10 +109,10 @@ class ExampleIndex:
     def __init__(self, examples: Sequence[Example], groups_by_word: dict[str, tuple[str, ...]]) -> None:
         self.examples = examples
         self._groups = groups_by_word
-        outside = {w for e in examples if e.topic == OUTSIDE_TOPIC for w in split_words(e.text)}
-        inside = {w for e in examples if e.topic != OUTSIDE_TOPIC for w in split_words(e.text)}
-        self._subject_words = inside | groups_by_word.keys()
-        self._vocabulary = self._subject_words | outside
+        outside_words = {w for e in examples if e.topic == OUTSIDE_TOPIC for w in split_words(e.text)}
+        inside_words = {w for e in examples if e.topic != OUTSIDE_TOPIC for w in split_words(e.text)}
+        self._subject_words = inside_words | groups_by_word.keys()
+        self._vocabulary = self._subject_words | outside_words
         features = [self._list_features(e.text) for e in examples]
         self._weights = _weigh_features(features, [e.answer for e in examples])
         self._answer_counts = FeatureCounts(features, [e.answer for e in examples])
@@ -192,10 +192,12 @@ class ExampleIndex:
         if stem := next((s for s in stems if s in self._vocabulary), ""):
             return stem
         letters = sorted(word)
-        if swapped := min((w for w in self._vocabulary if len(w) == len(word) and sorted(w) == letters), default=""):
-            return swapped
-        near = [w for w in self._vocabulary if w[0] == word[0] and abs(len(w) - len(word)) <= 2]
-        return next(iter(get_close_matches(word, near, 1, MIN_SPELLING_SIMILARITY)), word)
+        if swapped_word := min(
+            (w for w in self._vocabulary if len(w) == len(word) and sorted(w) == letters), default=""
+        ):
+            return swapped_word
+        near_words = [w for w in self._vocabulary if w[0] == word[0] and abs(len(w) - len(word)) <= 2]
+        return next(iter(get_close_matches(word, near_words, 1, MIN_SPELLING_SIMILARITY)), word)
 
     def _normalize(self, features: Iterable[str]) -> dict[str, float]:
         """Return the weights of the features as a vector of length 1. An unknown feature counts as the rarest."""
@@ -218,18 +220,20 @@ def split_words(text: str) -> list[str]:
 def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, str]]) -> dict[str, float]:
     """Return the weight of each feature: the information in nats that it gives about the topic."""
     sizes = Counter(answers)
-    having = defaultdict[str, Counter[tuple[str, str]]](Counter)
+    counts_by_feature = defaultdict[str, Counter[tuple[str, str]]](Counter)
     for named, answer in zip(features, answers, strict=True):
         for feature in named:
-            having[feature][answer] += 1
+            counts_by_feature[feature][answer] += 1
     weights = {}
-    for feature, counts in having.items():
+    for feature, counts in counts_by_feature.items():
         shares = [n / sizes[a] + CHANCE_SHARE for a, n in counts.items()]
         absent = len(sizes) - len(counts)
-        whole = sum(shares) + absent * CHANCE_SHARE
-        rest = CHANCE_SHARE
-        entropy = -sum(s * log(s / whole) for s in shares) - absent * rest * log(rest / whole)
-        weights[feature] = log(len(sizes)) - entropy / whole
+        total_share = sum(shares) + absent * CHANCE_SHARE
+        remaining_share = CHANCE_SHARE
+        entropy = -sum(s * log(s / total_share) for s in shares) - absent * remaining_share * log(
+            remaining_share / total_share
+        )
+        weights[feature] = log(len(sizes)) - entropy / total_share
     return weights
 
 

@@ -71,5 +71,5 @@ def format_live_source(subject: str) -> str:
 
 def format_list(lines: Sequence[str], limit: int = 20) -> str:
     """Return lines as a list, with the number of lines that were left out."""
-    shown = [f"- {text}" for text in lines[:limit]]
-    return "\n".join([*shown, f"- and {len(lines) - limit:,} more"] if len(lines) > limit else shown)
+    shown_lines = [f"- {text}" for text in lines[:limit]]
+    return "\n".join([*shown_lines, f"- and {len(lines) - limit:,} more"] if len(lines) > limit else shown_lines)

@@ -49,12 +49,14 @@ async def read_attachment(stream: BinaryIO, name: str, mode: str) -> AttachedFil
         return AttachedFile(name, strip_unprintable(text) if "\x1b[" in text else text)  # `git diff --color`
     log = LogStream(stream)
     summary = LogSummary()
-    beginning = b""
+    first_bytes = b""
     for block in log.read_blocks():
         summary.add_block(block)
-        beginning += block[: MAX_BEGINNING_BYTES - len(beginning)]
+        first_bytes += block[: MAX_BEGINNING_BYTES - len(first_bytes)]
         await asyncio.sleep(0)  # the screen goes on, and the question can be cancelled
-    return AttachedFile(name, beginning.decode(errors="replace"), summary.format(log.gaps) if beginning.strip() else "")
+    return AttachedFile(
+        name, first_bytes.decode(errors="replace"), summary.format(log.gaps) if first_bytes.strip() else ""
+    )
 
 
 class UnreadableFileError(ValueError):
@@ -74,9 +76,9 @@ def check_file(request: AdviceRequest) -> list[Fact]:
         return [Fact(f"Nothing was checked: {error}.", name)]
     if kind:
         return [Fact(format_weaknesses(found, checked), f"{name}, checked as {kind}")]
-    unchecked = f"Nothing was checked: {checked} is none of the kinds that the rules know ({KNOWN_KINDS})."
+    unchecked_text = f"Nothing was checked: {checked} is none of the kinds that the rules know ({KNOWN_KINDS})."
     summary = log_text.LogSummary.from_text(request.material.text)
-    return [Fact(f"{unchecked}\n\nRead as a log: {summary.format()}" if summary.is_log else unchecked, name)]
+    return [Fact(f"{unchecked_text}\n\nRead as a log: {summary.format()}" if summary.is_log else unchecked_text, name)]
 
 
 def summarize_log_file(request: AdviceRequest) -> list[Fact]:
@@ -106,8 +108,8 @@ def check_material(material: AttachedFile) -> tuple[str, list[Weakness], str]:
     documents = decode_material(material)
     data = documents[0] if documents else {}
     if any(map(compose_file.is_compose, documents)):
-        found = [w for document in documents for w in compose_file.find_weaknesses(document)]
-        return "a Compose file", found, compose_file.CHECKED_POINTS
+        weaknesses = [w for document in documents for w in compose_file.find_weaknesses(document)]
+        return "a Compose file", weaknesses, compose_file.CHECKED_POINTS
     if postmortem_text.is_postmortem(text):
         return "a post-mortem", postmortem_text.find_weaknesses(text), postmortem_text.CHECKED_POINTS
     if "method" in data or "steady-state-hypothesis" in data:
@@ -140,11 +142,11 @@ def decode_material(material: AttachedFile) -> list[Mapping[str, Any]]:
         reasons["toml"] = str(error)
     if diff_file.is_diff(text):
         return []
-    promised = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
-    if promised is None and (start := _FORMAT_START.search(text)) and not postmortem_text.is_postmortem(text):
-        promised = start.lastgroup
-    if promised in reasons:
-        raise UnreadableFileError(clean_line(f"{material.name}: {reasons[promised]}", 400))
+    promised_format = _FORMAT_BY_SUFFIX.get(Path(material.name).suffix.lower())
+    if promised_format is None and (start := _FORMAT_START.search(text)) and not postmortem_text.is_postmortem(text):
+        promised_format = start.lastgroup
+    if promised_format in reasons:
+        raise UnreadableFileError(clean_line(f"{material.name}: {reasons[promised_format]}", 400))
     return []
 
 
@@ -196,7 +198,7 @@ def check_own_settings(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - 
         return [Fact("There is no settings file, so the defaults apply: one target at a time.", str(path))]
     except (OSError, ValueError) as error:
         return [Fact(f"The settings cannot be read: {error}.", str(path))]
-    found = settings_file.find_weaknesses(data)
-    if readable and any(w.gravity == "critical" for w in found):
-        found.append(Weakness("critical", str(path), "other users of this machine can read it", "`chmod 600`."))
-    return [Fact(format_weaknesses(found, settings_file.CHECKED_POINTS), f"checks of {path}")]
+    weaknesses = settings_file.find_weaknesses(data)
+    if readable and any(w.gravity == "critical" for w in weaknesses):
+        weaknesses.append(Weakness("critical", str(path), "other users of this machine can read it", "`chmod 600`."))
+    return [Fact(format_weaknesses(weaknesses, settings_file.CHECKED_POINTS), f"checks of {path}")]

@@ -37,11 +37,11 @@ _SMALL_COUNT = 10  # small counts are always allowed, as in "two of three"
 
 def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Proposal, ...], int]:
     """Return the text without its proposals, the valid proposals, and the number of invalid ones."""
-    found = [
+    proposals = [
         (clean_line(m["line"].strip(), 200), clean_line(m["why"] or "", 120)) for m in _PROPOSAL_LINE.finditer(text)
     ]
-    valid = [Proposal(line, why) for line, why in found if is_possible(line, view)]
-    return _PROPOSAL_LINE.sub("", text).rstrip(), remove_duplicates(valid), len(found) - len(valid)
+    valid = [Proposal(line, why) for line, why in proposals if is_possible(line, view)]
+    return _PROPOSAL_LINE.sub("", text).rstrip(), remove_duplicates(valid), len(proposals) - len(valid)
 
 
 def is_possible(line: str, view: View | None) -> bool:
@@ -90,9 +90,9 @@ def find_citations(text: str) -> list[str]:
 def find_invented(text: str, known: str, view: View | None) -> list[str]:
     """Return the components, tickets and figures of an answer that do not occur in the known text."""
     names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
-    lowered = known.lower()
+    lowered_text = known.lower()
     bare = _CITATION_PATTERN.sub("", text)
-    unknown = [n for n in _COMPONENT_PATTERN.findall(bare) if n not in names and n.lower() not in lowered]
+    unknown = [n for n in _COMPONENT_PATTERN.findall(bare) if n not in names and n.lower() not in lowered_text]
     unknown += [t for t in _TICKET_PATTERN.findall(bare) if t not in known]
     figures = {_parse_number(n) for n in _NUMBER_PATTERN.findall(known)}
     unknown += [

@@ -62,14 +62,15 @@ def parse_period(text: str, now: float) -> Period | None:
     text = text.lower()
     local = datetime.fromtimestamp(now).astimezone()
     midnight = local.replace(hour=0, minute=0, second=0, microsecond=0)
-    if found := _LENGTH_PATTERN.search(text):
-        number = parse_whole(found[1]) or _NUMBERS.get(found[1] or "", 1)
-        name = f"last {found[2]}" if number == 1 else f"last {number} {found[2]}s"
-        return Period(now - number * _UNIT_HOURS[found[2]] * 3600, f"In the {name}")
+    if match := _LENGTH_PATTERN.search(text):
+        number = parse_whole(match[1]) or _NUMBERS.get(match[1] or "", 1)
+        name = f"last {match[2]}" if number == 1 else f"last {number} {match[2]}s"
+        return Period(now - number * _UNIT_HOURS[match[2]] * 3600, f"In the {name}")
     if re.search(r"\b(night|tonight|overnight)\b", text):
-        evening = midnight.replace(hour=EVENING_HOUR)
+        evening_start = midnight.replace(hour=EVENING_HOUR)
         return Period(
-            (evening if local.hour >= EVENING_HOUR else evening - timedelta(days=1)).timestamp(), "Since the evening"
+            (evening_start if local.hour >= EVENING_HOUR else evening_start - timedelta(days=1)).timestamp(),
+            "Since the evening",
         )
     if "yesterday" in text:
         return Period((midnight - timedelta(days=1)).timestamp(), "Since yesterday")
@@ -77,8 +78,8 @@ def parse_period(text: str, now: float) -> Period | None:
         return Period(midnight.timestamp(), "Today")
     for number, name in enumerate(WEEKDAY_NAMES):
         if re.search(rf"\b{name}\b", text) or (name == "saturday" and "weekend" in text):
-            back = (local.weekday() - number) % 7 or 7
-            return Period((midnight - timedelta(days=back)).timestamp(), f"Since {name.title()}")
+            days_back = (local.weekday() - number) % 7 or 7
+            return Period((midnight - timedelta(days=days_back)).timestamp(), f"Since {name.title()}")
     if "this week" in text:
         return Period((midnight - timedelta(days=local.weekday())).timestamp(), "This week")
     return Period(now - 24 * 3600, "In the last 24 hours") if _ABSENCE_PATTERN.search(text) else None
@@ -91,18 +92,20 @@ async def describe_progress(request: AdviceRequest) -> list[Fact]:
     if db is None:
         return [Fact(f"There are no records of your drills here. {start}", "drills")]
     try:
-        tried = await drill_attempts.list_attempts(db, read_login()["user"])
+        user_attempts = await drill_attempts.list_attempts(db, read_login()["user"])
     except StorageError as error:
         return [Fact(f"Your drills cannot be read: {error}.", "drills")]
-    if not tried:
+    if not user_attempts:
         return [Fact(f"You have tried no drill yet. {start}", "drills")]
-    passed = {a.drill for a in tried if a.passed}
-    failed = Counter(a.drill for a in tried if not a.passed and a.drill not in passed)
-    slow = [a for a in tried if a.passed and a.seconds > 120]
-    lines = [f"{pluralize(len(tried), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")]
+    passed = {a.drill for a in user_attempts if a.passed}
+    failed = Counter(a.drill for a in user_attempts if not a.passed and a.drill not in passed)
+    slow = [a for a in user_attempts if a.passed and a.seconds > 120]
+    lines = [
+        f"{pluralize(len(user_attempts), 'try')}, {pluralize(len(passed), 'drill')} passed.".replace("trys", "tries")
+    ]
     lines += [f"- not passed yet: {name}, tried {n} times" for name, n in failed.most_common(3)]
-    if any(a.hints for a in tried):
-        lines.append(f"- hints cost you {sum(a.hints for a in tried) * 10} points so far")
+    if any(a.hints for a in user_attempts):
+        lines.append(f"- hints cost you {sum(a.hints for a in user_attempts) * 10} points so far")
     if len(slow) > 2:
         lines.append("- your answers are right but slow: look first for the column that differs, then for the cause")
     return [Fact("\n".join(lines), "your drills")]
@@ -132,23 +135,31 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     except UnavailableError as error:
         return [Fact(f"No ticket can be read: {error}.", "tickets")]
     all_runs = await _list_readable_runs(request)
-    named = _list_named_components(request)
-    seen = [
+    named_components = _list_named_components(request)
+    period_tickets = [
         t
         for t in tickets
-        if (t.over_wall or time.time()) >= period.since and (not named or named & set(t.component.split(",")))
+        if (t.over_wall or time.time()) >= period.since
+        and (not named_components or named_components & set(t.component.split(",")))
     ]
-    done = [] if named else [r for r in all_runs if r.began_wall >= period.since]
-    injected = await _list_injected(request, period.since)
-    demo_count = sum(r.is_demo for r in done)
-    done = [r for r in done if not r.is_demo]
-    numbers = {"incident": len(seen), "experiment": len(done), "demo": demo_count, "injected fault": len(injected)}
+    period_runs = [] if named_components else [r for r in all_runs if r.began_wall >= period.since]
+    injection_facts = await _list_injected(request, period.since)
+    demo_count = sum(r.is_demo for r in period_runs)
+    period_runs = [r for r in period_runs if not r.is_demo]
+    numbers = {
+        "incident": len(period_tickets),
+        "experiment": len(period_runs),
+        "demo": demo_count,
+        "injected fault": len(injection_facts),
+    }
     counts = [pluralize(number, word) for word, number in numbers.items() if number]
-    lines = [f"- {_format_ticket(t)}" for t in seen[:MAX_SHOWN]] + [f"- {_format_run(r)}" for r in done[:MAX_SHOWN]]
-    if injected:
-        lines.append(f"- injected: {', '.join(injected[:MAX_SHOWN])}")
+    lines = [f"- {_format_ticket(t)}" for t in period_tickets[:MAX_SHOWN]] + [
+        f"- {_format_run(r)}" for r in period_runs[:MAX_SHOWN]
+    ]
+    if injection_facts:
+        lines.append(f"- injected: {', '.join(injection_facts[:MAX_SHOWN])}")
     text = f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}."
-    proposals = (Proposal("incidents", "shows tickets with their history"),) if seen else ()
+    proposals = (Proposal("incidents", "shows tickets with their history"),) if period_tickets else ()
     return [Fact("\n".join([text, "", *lines]).strip(), "tickets, runs and injections", proposals)]
 
 
@@ -160,7 +171,7 @@ def _list_named_components(request: AdviceRequest) -> set[str]:
 async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     """Return the faults that were injected since then, newest first; none if they are to be found out."""
     db = request.sources.db
-    named = _list_named_components(request)
+    named_components = _list_named_components(request)
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
     try:
@@ -168,8 +179,10 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
         injections = [i for lab in labs for i in await Journal(db, lab).list_recent()]
     except StorageError:
         return []
-    meant = [i for i in injections if i.began_wall >= since and (not named or i.component in named)]
-    return [f"{i.kind} on {i.component}" for i in sorted(meant, key=lambda i: -i.began_wall)]
+    matching_injections = [
+        i for i in injections if i.began_wall >= since and (not named_components or i.component in named_components)
+    ]
+    return [f"{i.kind} on {i.component}" for i in sorted(matching_injections, key=lambda i: -i.began_wall)]
 
 
 def _is_present_lab(lab: KnownLab, view: View | None) -> bool:
@@ -184,34 +197,39 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
         all_tickets = await request.sources.tickets.list_tickets()
     except UnavailableError as error:
         return [Fact(f"No ticket can be read: {error}.", "tickets")]
-    named = request.question.tickets
-    if named:
-        found = [t for t in all_tickets if t.id in named]
-        missing_ids = [n for n in named if n not in {t.id for t in found}]
+    named_tickets = request.question.tickets
+    if named_tickets:
+        found = [t for t in all_tickets if t.id in named_tickets]
+        missing_ids = [n for n in named_tickets if n not in {t.id for t in found}]
         missing = [Fact(f"There is no ticket {', '.join(missing_ids)}.", "tickets")] if missing_ids else []
         return [*[await _describe_ticket(t, request) for t in found], *missing]
-    wanted = {*_list_named_components(request), *request.question.faults}
-    about = [t for t in all_tickets if wanted & {*t.component.split(","), str(t.diagnosis.get("fault"))}]
-    if wanted and not about:
-        return [Fact(f"There is no ticket about {', '.join(sorted(wanted))}.", "tickets")]
-    listed = about or list(all_tickets)
-    if not listed:
+    wanted_words = {*_list_named_components(request), *request.question.faults}
+    matching_tickets = [
+        t for t in all_tickets if wanted_words & {*t.component.split(","), str(t.diagnosis.get("fault"))}
+    ]
+    if wanted_words and not matching_tickets:
+        return [Fact(f"There is no ticket about {', '.join(sorted(wanted_words))}.", "tickets")]
+    listed_tickets = matching_tickets or list(all_tickets)
+    if not listed_tickets:
         return [Fact("There are no tickets: no lasting incident has been detected on this cluster.", "tickets")]
-    open_count = sum(t.is_open for t in listed)
-    head = f"{pluralize(len(listed), 'ticket')}; {f'{open_count} still open' if open_count else 'all of it is over'}."
+    open_count = sum(t.is_open for t in listed_tickets)
+    head = (
+        f"{pluralize(len(listed_tickets), 'ticket')}; "
+        f"{f'{open_count} still open' if open_count else 'all of it is over'}."
+    )
     if request.question.has_match(r"\b(long(est)?|worst)\b"):
-        listed.sort(key=_measure_duration, reverse=True)
-        head += f" The longest is {listed[0].id}."
-    elif not about and request.question.has_match(r"\b(most|often)\b"):
+        listed_tickets.sort(key=_measure_duration, reverse=True)
+        head += f" The longest is {listed_tickets[0].id}."
+    elif not matching_tickets and request.question.has_match(r"\b(most|often)\b"):
         counts = Counter[str]()
-        for ticket in listed:
+        for ticket in listed_tickets:
             counts[ticket.component] += ticket.count
         head += f" Most often: {counts.most_common(1)[0][0]}."
-    shown = listed[:MAX_SHOWN]
+    shown_tickets = listed_tickets[:MAX_SHOWN]
     return [
         Fact(
-            "\n".join([head, "", *(f"- {_format_ticket(t)}" for t in shown)]),
-            f"tickets {', '.join(t.id for t in shown)}",
+            "\n".join([head, "", *(f"- {_format_ticket(t)}" for t in shown_tickets)]),
+            f"tickets {', '.join(t.id for t in shown_tickets)}",
             (Proposal("incidents", "shows tickets with their history"),),
         )
     ]
@@ -223,11 +241,11 @@ def _measure_duration(ticket: Ticket) -> float:
 
 
 def _format_ticket(ticket: Ticket) -> str:
-    over = "no end seen yet" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f} s"
+    end_text = "no end seen yet" if ticket.over_wall is None else f"ended after {_measure_duration(ticket):.0f} s"
     times = f"{ticket.count} times, last " if ticket.count > 1 else "once, "
     return (
         f"**{ticket.id}** {ticket.component}: {ticket.diagnosis.get('fault') or ticket.symptom}, "
-        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {over}, {ticket.state.value}"
+        f"{times}{format_utc_minute(ticket.began_wall)} UTC, {end_text}, {ticket.state.value}"
         f"{', injected on purpose' if ticket.injection else ''}"
     )
 
@@ -237,8 +255,8 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     narrative = ticket.narrative
     view = request.view
     if narrative and ticket.over_wall is None:  # its figures are those of its last update
-        lasting = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
-        present = None if request.sources.in_drill else view.verdicts.get(next(lasting, ""))
+        open_incident_ids = (i.id for i in view.incidents if i.ended is None and i.component == ticket.component)
+        present = None if request.sources.in_drill else view.verdicts.get(next(open_incident_ids, ""))
         narrative = present.narrative if present else narrative
     notes = [f"- {e.what}: {e.text}" for e in history if e.what in ("note", "diagnosed", "over")][-MAX_SHOWN:]
     action = ticket.action if ticket.is_open and not ticket.injection else ""
@@ -256,30 +274,32 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     if not all_runs:
         return [Fact("There are no runs yet.", "reports", (Proposal("experiments", "lists what can be run"),))]
     text = request.question.text
-    named = [r for r in all_runs if r.id in text or r.id.rpartition("-")[2] in request.question.words]
+    named_runs = [r for r in all_runs if r.id in text or r.id.rpartition("-")[2] in request.question.words]
     if request.question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
         return await compare_runs(request)
-    if not named and not request.question.has_match(r"\bdemos?\b"):
+    if not named_runs and not request.question.has_match(r"\bdemos?\b"):
         all_runs = tuple(r for r in all_runs if not r.is_demo) or all_runs
-    if not named and request.question.has_match(_FAILED_RUNS):
+    if not named_runs and request.question.has_match(_FAILED_RUNS):
         return [_list_unconfirmed(all_runs)]
-    about = named or [r for r in all_runs if _is_meant(r, request)] or list(all_runs)
-    lines = [f"- {_format_run(r)}" for r in about[1:MAX_SHOWN]] if not named else []
-    more = (
+    matching_runs = named_runs or [r for r in all_runs if _is_meant(r, request)] or list(all_runs)
+    lines = [f"- {_format_run(r)}" for r in matching_runs[1:MAX_SHOWN]] if not named_runs else []
+    earlier_lines = (
         ["", "Earlier runs:", "", *lines] if lines and request.question.has_match(r"\bruns\b|\bexperiments\b") else []
     )
     return [
         Fact(
-            "\n".join([_format_run(about[0]), *more]), f"run {about[0].id}", (Proposal("reports", "shows its report"),)
+            "\n".join([_format_run(matching_runs[0]), *earlier_lines]),
+            f"run {matching_runs[0].id}",
+            (Proposal("reports", "shows its report"),),
         ),
     ]
 
 
 def _list_unconfirmed(all_runs: Sequence[ReportEntry]) -> Fact:
     """Return the runs that were rejected, failed or interrupted, newest first."""
-    found = [r for r in all_runs if r.status in _UNCONFIRMED_STATUSES]
-    head = f"{len(found)} of {pluralize(len(all_runs), 'run')} ended without a confirmed hypothesis."
-    lines = [f"- {_format_run(r)}" for r in found[:MAX_SHOWN]]
+    unconfirmed_runs = [r for r in all_runs if r.status in _UNCONFIRMED_STATUSES]
+    head = f"{len(unconfirmed_runs)} of {pluralize(len(all_runs), 'run')} ended without a confirmed hypothesis."
+    lines = [f"- {_format_run(r)}" for r in unconfirmed_runs[:MAX_SHOWN]]
     return Fact("\n".join([head, "", *lines]).strip(), "runs", (Proposal("reports", "shows their reports"),))
 
 
@@ -287,15 +307,18 @@ def _is_meant(run: ReportEntry, request: AdviceRequest) -> bool:
     """Return whether the question names the run, by its title or by the fault in its id."""
     by_title = request.question.has_match(rf"\b{re.escape(run.experiment)}\b")
     name = run.id.partition("-")[2].replace("-", " ")
-    named = bool(name) and name in " ".join(request.question.words).replace("-", " ")
-    return by_title or named or any(fault in run.id for fault in request.question.faults)
+    is_named = bool(name) and name in " ".join(request.question.words).replace("-", " ")
+    return by_title or is_named or any(fault in run.id for fault in request.question.faults)
 
 
 def _format_run(run: ReportEntry) -> str:
-    seen = "" if run.detection_s is None else f", detected after {run.detection_s:.1f} s"
-    back = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f} s"
-    why = f": {run.why}" if run.why else ""
-    return f"**{run.experiment}** ({format_utc_minute(run.began_wall)}): {run.status}{seen}{back}{why}"
+    detection_text = "" if run.detection_s is None else f", detected after {run.detection_s:.1f} s"
+    recovery_text = "" if run.recovery_s is None else f", recovered after {run.recovery_s:.1f} s"
+    reason = f": {run.why}" if run.why else ""
+    return (
+        f"**{run.experiment}** ({format_utc_minute(run.began_wall)}): "
+        f"{run.status}{detection_text}{recovery_text}{reason}"
+    )
 
 
 async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]:
@@ -308,12 +331,15 @@ async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]
 
 async def _build_comparison(request: AdviceRequest, first: ReportEntry, second: ReportEntry) -> list[Fact]:
     try:
-        found = await request.sources.reports.compare(first.id, second.id)
+        comparison = await request.sources.reports.compare(first.id, second.id)
     except UnavailableError as error:
         return [Fact(f"They cannot be compared: {error}.", "reports")]
-    rows = [f"- {r.name}: {r.first}, then {r.second}" for r in found.rows if r.first != r.second]
-    head = f"{found.first.experiment} ({found.first.id}) and {found.second.experiment} ({found.second.id}):"
-    return [Fact("\n".join([head, "", *rows]), f"runs {found.first.id}, {found.second.id}")]
+    rows = [f"- {r.name}: {r.first}, then {r.second}" for r in comparison.rows if r.first != r.second]
+    head = (
+        f"{comparison.first.experiment} ({comparison.first.id}) and "
+        f"{comparison.second.experiment} ({comparison.second.id}):"
+    )
+    return [Fact("\n".join([head, "", *rows]), f"runs {comparison.first.id}, {comparison.second.id}")]
 
 
 async def compare_runs(request: AdviceRequest) -> list[Fact]:
@@ -321,18 +347,18 @@ async def compare_runs(request: AdviceRequest) -> list[Fact]:
     all_runs = await _list_readable_runs(request)
     if len(all_runs) < 2:
         return [Fact("A comparison needs two runs.", "reports")]
-    named = [r for r in all_runs if r.id in request.question.text]
-    return await _build_comparison(request, *(named if len(named) == 2 else all_runs[:2]))
+    named_runs = [r for r in all_runs if r.id in request.question.text]
+    return await _build_comparison(request, *(named_runs if len(named_runs) == 2 else all_runs[:2]))
 
 
 async def search_records(request: AdviceRequest) -> list[Fact]:
     """Return the tickets, notes and reports that contain all words of a question, if it has more than one."""
     words = request.question.words
     try:
-        found = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
+        results = await request.sources.search.find(" ".join(words)) if len(words) > 1 else ()
     except UnavailableError:
         return []
-    records = [f for f in found if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)]
+    records = [f for f in results if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION, FoundIn.FAULT, FoundIn.SCENARIO)]
     return [Fact(f"{f.title}: {f.snippet}", f"{f.where.value} {f.name}") for f in records[:MAX_FOUND]]
 
 
@@ -345,21 +371,21 @@ async def suggest_next(request: AdviceRequest) -> list[Fact]:
 
 async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
     """Propose an experiment of the library that has never been run here, easy ones first; then a refuted one."""
-    kept = await _list_readable_runs(request)
-    done = {r.experiment: r for r in reversed(kept)}
+    readable_runs = await _list_readable_runs(request)
+    latest_by_experiment = {r.experiment: r for r in reversed(readable_runs)}
     for path in library.list_files():
         experiment = check_experiment(read_document(path))
-        if isinstance(experiment, Experiment) and experiment.title not in done:
+        if isinstance(experiment, Experiment) and experiment.title not in latest_by_experiment:
             text = (
                 f"Run the experiment `{experiment.name}`, which was never tried here. It tests: {experiment.hypothesis}"
             )
             return [Fact(text, f"library: {experiment.name}", (Proposal("experiments", "shows it, and runs it"),))]
-    refuted = [r for r in done.values() if r.status == "HYPOTHESIS_REJECTED"]
+    rejected_runs = [r for r in latest_by_experiment.values() if r.status == "HYPOTHESIS_REJECTED"]
     return [
         Fact(
             "Every experiment of the library has been run. This one was refuted and is worth "
             f"another run: {_format_run(r)}",
             r.id,
         )
-        for r in refuted[:1]
+        for r in rejected_runs[:1]
     ]

@@ -23,24 +23,26 @@ def _find_incident(request: AdviceRequest) -> tuple[Incident, Diagnosis] | None:
     """Return the newest open incident, of a named component if there is one; otherwise the newest incident."""
     if request.sources.in_drill:
         return None
-    known = [i for i in request.view.incidents if i.sure and i.id in request.view.verdicts]
-    named = [i for i in known if set(i.components) & set(request.question.components)] or known
-    open_incidents = [i for i in named if i.ended is None] or named
+    diagnosed_incidents = [i for i in request.view.incidents if i.sure and i.id in request.view.verdicts]
+    named_incidents = [
+        i for i in diagnosed_incidents if set(i.components) & set(request.question.components)
+    ] or diagnosed_incidents
+    open_incidents = [i for i in named_incidents if i.ended is None] or named_incidents
     return (open_incidents[-1], request.view.verdicts[open_incidents[-1].id]) if open_incidents else None
 
 
 async def describe_detection(request: AdviceRequest) -> list[Fact]:
     """Return which vantage points detected the incident, and how long after its onset."""
-    meant = _find_incident(request)
-    if meant is None:
+    subject = _find_incident(request)
+    if subject is None:
         return [Fact(DRILL_NOTICE, "drill") if request.sources.in_drill else await _describe_past_detection(request)]
-    incident = meant[0]
-    seen = sorted(incident.find_detection_times().items(), key=lambda pair: pair[1])
-    rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in seen]
-    silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(seen)]
+    incident = subject[0]
+    detection_times = sorted(incident.find_detection_times().items(), key=lambda pair: pair[1])
+    rows = [f"- {vantage}: after {t - incident.began:.1f} s" for vantage, t in detection_times]
+    silent = [v for v in ("docker", "probe", "pd", "workload") if v not in dict(detection_times)]
     if silent:
         rows.append(f"- {', '.join(silent)}: not detected so far")
-    onset = meant[1].onset or incident.began
+    onset = subject[1].onset or incident.began
     head = f"{incident.component}: it began {request.view.cluster.t - onset:.0f} s ago"
     if onset < 0:
         head = f"{head}, before this console looked."
@@ -62,11 +64,15 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
         tickets = await request.sources.tickets.list_tickets()
     except UnavailableError:
         tickets = ()
-    named = set(request.question.components)
-    meant = [t for t in tickets if t.evidence and (not named or named.intersection(t.component.split(",")))]
-    if not meant:
+    named_components = set(request.question.components)
+    matching_tickets = [
+        t
+        for t in tickets
+        if t.evidence and (not named_components or named_components.intersection(t.component.split(",")))
+    ]
+    if not matching_tickets:
         return Fact("No incident has been detected.", format_live_source("incidents"))
-    ticket = max(meant, key=lambda t: t.began_wall)
+    ticket = max(matching_tickets, key=lambda t: t.began_wall)
     head = (
         f"The last incident was **{ticket.id}** ({ticket.component}: {ticket.symptom}, "
         f"{format_utc_minute(ticket.began_wall)} UTC). Detected, in seconds after it began:"
@@ -76,8 +82,8 @@ async def _describe_past_detection(request: AdviceRequest) -> Fact:
 
 async def describe_log(request: AdviceRequest) -> list[Fact]:
     """Return the complaints and the last lines in the log of a named component, or of the one with the incident."""
-    meant = _find_incident(request)
-    names = request.question.components or (meant[0].components if meant is not None else ())
+    subject = _find_incident(request)
+    names = request.question.components or (subject[0].components if subject is not None else ())
     if request.sources.read_details is None:
         return [Fact("No log can be read from here.", format_live_source("logs"))]
     if not names:
@@ -99,10 +105,10 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
 
 def compare_explanations(request: AdviceRequest) -> list[Fact]:
     """Return the possible explanations with the evidence for and against each, and the deciding tests."""
-    meant = _find_incident(request)
-    if meant is None:
+    subject = _find_incident(request)
+    if subject is None:
         return []
-    incident, verdict = meant
+    incident, verdict = subject
     message = _answer_either_or(request, verdict)
     for h in verdict.hypotheses[:3]:
         lines = [f"**{h.fault} of {h.component}**, {h.confidence:.0%}"]
@@ -121,19 +127,19 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
 
 def _answer_either_or(request: AdviceRequest, verdict: Diagnosis) -> list[str]:
     """Return "Neither" if the question offers two causes, and the rules are sure of a third."""
-    offered = [cause for cause in _CAUSES if cause in request.question.words]
+    offered_causes = [cause for cause in _CAUSES if cause in request.question.words]
     fault = FAULTS.get(verdict.fault)
-    if len(offered) < 2 or fault is None or verdict.confidence < MIN_SURE_CONFIDENCE:
+    if len(offered_causes) < 2 or fault is None or verdict.confidence < MIN_SURE_CONFIDENCE:
         return []
-    return [] if any(cause in f"{fault.family} {fault.kind}" for cause in offered) else ["Neither."]
+    return [] if any(cause in f"{fault.family} {fault.kind}" for cause in offered_causes) else ["Neither."]
 
 
 def describe_action(request: AdviceRequest) -> list[Fact]:
     """Return the recommended action and its risks."""
-    meant = _find_incident(request)
-    if meant is None or meant[1].is_over or not meant[1].action:
-        return [] if meant is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
-    verdict = meant[1]
+    subject = _find_incident(request)
+    if subject is None or subject[1].is_over or not subject[1].action:
+        return [] if subject is None else [Fact("Nothing needs to be done.", format_live_source("incidents"))]
+    verdict = subject[1]
     lines = [verdict.action, *(f"    {c}" for c in verdict.commands[:3])]
     if verdict.risks:
         lines.append("\n".join(f"- risk: {r}" for r in verdict.risks))
@@ -142,9 +148,9 @@ def describe_action(request: AdviceRequest) -> list[Fact]:
 
 def describe_runbook(request: AdviceRequest) -> list[Fact]:
     """Return the runbook of a named fault, or of the diagnosed one: check, act, verify."""
-    meant = _find_incident(request) if request.cluster_view is not None else None
-    kinds = request.question.faults or ((meant[1].fault,) if meant is not None else ())
-    found = []
+    subject = _find_incident(request) if request.cluster_view is not None else None
+    kinds = request.question.faults or ((subject[1].fault,) if subject is not None else ())
+    facts = []
     for kind in kinds[:MOST_INCIDENTS]:
         if kind not in load_signatures():
             continue
@@ -156,8 +162,8 @@ def describe_runbook(request: AdviceRequest) -> list[Fact]:
         lines = [f"{n}. {text}" for n, text in enumerate([*check, *act, *after], 1)]
         risks = [f"- risk: {r}" for r in advice.risks]
         sentences = [f"**{kind}**", "", *lines, *(["", *risks] if risks else [])]
-        found.append(Fact("\n".join(sentences), f"advice on {kind}"))
-    return found
+        facts.append(Fact("\n".join(sentences), f"advice on {kind}"))
+    return facts
 
 
 def describe_handover(request: AdviceRequest) -> list[Fact]:

@@ -45,20 +45,23 @@ def describe_open_incidents(request: AdviceRequest) -> list[Fact]:
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill"), *describe_cluster_state(request)]
     incidents = _list_open(view)
-    named = set(request.question.components)
-    about = [i for i in incidents if set(i.components) & named]
+    named_components = set(request.question.components)
+    matching_incidents = [i for i in incidents if set(i.components) & named_components]
     aside = (
         []
-        if about or not named
+        if matching_incidents or not named_components
         else [
-            Fact(f"No fault has been detected in {', '.join(sorted(named))} itself.", format_live_source("incidents")),
+            Fact(
+                f"No fault has been detected in {', '.join(sorted(named_components))} itself.",
+                format_live_source("incidents"),
+            ),
             *describe_components(request),
         ]
     )
-    if lines := [_explain_incident(i, view) for i in (about or incidents)[:MOST_INCIDENTS]]:
+    if lines := [_explain_incident(i, view) for i in (matching_incidents or incidents)[:MOST_INCIDENTS]]:
         return [*aside, *lines]
-    ended = [i for i in view.incidents if i.ended is not None and i.sure]
-    past = [_explain_incident(i, view) for i in ended[-1:]]
+    ended_incidents = [i for i in view.incidents if i.ended is not None and i.sure]
+    past = [_explain_incident(i, view) for i in ended_incidents[-1:]]
     return [*(aside or describe_cluster_state(request)), *past]
 
 
@@ -67,31 +70,31 @@ def describe_repair(request: AdviceRequest) -> list[Fact]:
     view = request.view
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
-    found = []
+    facts = []
     for incident in _list_open(view)[:MOST_INCIDENTS]:
         verdict = view.verdicts.get(incident.id)
         reverts = propose_reverts(view, incident.components)
         if verdict is None or verdict.is_over or not (verdict.action or reverts):
-            found.append(_explain_incident(incident, view))
+            facts.append(_explain_incident(incident, view))
             continue
         commands = "".join(f"\n\n    {c}" for c in verdict.commands[:3])
-        own = _describe_own_fault(view, incident.components) if reverts else f"{verdict.action}{commands}"
+        action_text = _describe_own_fault(view, incident.components) if reverts else f"{verdict.action}{commands}"
         source = format_live_source(f"{incident.id}, judged by rules")
-        found.append(Fact(f"{own}\n\nBecause of: **{verdict.fault} of {verdict.component}**.", source, reverts))
-    if found:
-        return found
+        facts.append(Fact(f"{action_text}\n\nBecause of: **{verdict.fault} of {verdict.component}**.", source, reverts))
+    if facts:
+        return facts
     (state,) = describe_cluster_state(request)
-    done = "Nothing needs to be done." if view.level is Level.GREEN else "No incident is open."
-    return [Fact(f"{done} {state.text}", state.source)]
+    message = "Nothing needs to be done." if view.level is Level.GREEN else "No incident is open."
+    return [Fact(f"{message} {state.text}", state.source)]
 
 
 def describe_latest_incident(request: AdviceRequest) -> list[Fact]:
     """Return the latest incident without the recommended action."""
     if request.sources.in_drill:
         return [Fact(DRILL_NOTICE, "drill")]
-    sure = [i for i in request.view.incidents if i.sure]
-    still_open = [incident for incident in sure if incident.ended is None]
-    newest = (still_open or sure)[-1:]
+    confirmed_incidents = [i for i in request.view.incidents if i.sure]
+    still_open = [incident for incident in confirmed_incidents if incident.ended is None]
+    newest = (still_open or confirmed_incidents)[-1:]
     return [_explain_incident(incident, request.view, with_action=False) for incident in newest]
 
 
@@ -105,10 +108,10 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     name = incident.components[0] if len(incident.components) == 1 else ""
     proposals = [Proposal(f"details {name}", "its container and its log")] if name else []
     if verdict is None:
-        seen = "; ".join(f.text for f in incident.findings[:3])
-        return Fact(f"**{incident.component}**: {seen}.", format_live_source(incident.id), tuple(proposals))
-    sure = format_confidence(verdict.confidence)
-    text = f"{verdict.narrative}\n\nThe rules call it **{verdict.fault} of {verdict.component}** ({sure})."
+        findings_text = "; ".join(f.text for f in incident.findings[:3])
+        return Fact(f"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
+    confidence = format_confidence(verdict.confidence)
+    text = f"{verdict.narrative}\n\nThe rules call it **{verdict.fault} of {verdict.component}** ({confidence})."
     reverts = propose_reverts(view, incident.components)
     if reverts and not verdict.is_over:
         text += f"\n\n{_describe_own_fault(view, incident.components)}"
@@ -134,10 +137,10 @@ def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
 
 def _describe_end(injection: Injection, view: View) -> str:
     """Return when an injection ends, as the end of a sentence."""
-    left = injection.expires_wall - view.wall
+    remaining_s = injection.expires_wall - view.wall
     if injection.state.stuck:
         return "could not be reverted; try it again"
-    return f"ends by itself in {left:.0f} s" if left > 0 else "is being reverted"
+    return f"ends by itself in {remaining_s:.0f} s" if remaining_s > 0 else "is being reverted"
 
 
 def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[Proposal, ...]:
@@ -153,25 +156,30 @@ def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
     parts = []
     for role, word in ((Role.STORE, "store"), (Role.PD, "PD member")):
         all_of = list_components(cluster, role)
-        well = count_well(cluster, role)
+        healthy_count = count_well(cluster, role)
         parts.append(
             f"{pluralize(len(all_of), word)}, not judged yet"
-            if well is None
-            else f"{well} of {pluralize(len(all_of), word)} well"
+            if healthy_count is None
+            else f"{healthy_count} of {pluralize(len(all_of), word)} well"
         )
     reasons = [] if request.sources.in_drill else list_reasons(cluster, view.incidents)
-    ill = f" Not healthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
+    unhealthy_text = f" Not healthy: {'; '.join(reasons[:MAX_REASONS])}." if reasons else ""
     ops = MEASURES_BY_NAME["throughput"].read_cluster(cluster)
     load = "" if ops is None else f"; clients reach {ops:,.0f} operations/s"
-    return [Fact(f"The cluster is {view.level.value}: {', '.join(parts)}{load}.{ill}", format_live_source("health"))]
+    return [
+        Fact(
+            f"The cluster is {view.level.value}: {', '.join(parts)}{load}.{unhealthy_text}",
+            format_live_source("health"),
+        )
+    ]
 
 
 def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
     """Return that the cluster has no store or PD member of a name in the question."""
     if request.cluster_view is None or not request.view.cluster.stores:
         return []
-    known = {name.lower() for name in request.question.components}
-    unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known]
+    known_names = {name.lower() for name in request.question.components}
+    unknown = [w for w in request.question.words if re.fullmatch(r"(tikv|pd)-?\d+", w) and w not in known_names]
     return (
         [Fact(f"This cluster has no {' and no '.join(unknown)}.", format_live_source("components"))] if unknown else []
     )
@@ -179,14 +187,14 @@ def describe_unknown_components(request: AdviceRequest) -> list[Fact]:
 
 def describe_components(request: AdviceRequest) -> list[Fact]:
     """Return the state of each named component, with its open incidents."""
-    named = request.question.components[:4]
+    named_components = request.question.components[:4]
     open_incidents = (
         [] if request.sources.in_drill else [i for i in request.view.incidents if i.ended is None and i.sure]
     )
-    about = [i for i in open_incidents if set(i.components) & set(named)]
+    matching_incidents = [i for i in open_incidents if set(i.components) & set(named_components)]
     return [
-        *(_explain_incident(i, request.view) for i in about),
-        *(_describe_component(name, request.view) for name in named),
+        *(_explain_incident(i, request.view) for i in matching_incidents),
+        *(_describe_component(name, request.view) for name in named_components),
     ]
 
 
@@ -212,8 +220,8 @@ def _describe_component(name: str, view: View) -> Fact:
 
 def _format_cpu(name: str, request: AdviceRequest) -> str:
     instance = request.view.cluster.instances.get(name)
-    used = instance.stats.cpu_pct if instance is not None and instance.stats is not None else None
-    return "" if used is None else f", CPU {used:.0f} %"
+    cpu_pct = instance.stats.cpu_pct if instance is not None and instance.stats is not None else None
+    return "" if cpu_pct is None else f", CPU {cpu_pct:.0f} %"
 
 
 def _describe_store(store: Store, probe: Probe) -> list[str]:
@@ -230,13 +238,13 @@ def _describe_store(store: Store, probe: Probe) -> list[str]:
 def describe_members(request: AdviceRequest) -> list[Fact]:
     """Return the PD leader and the other members."""
     cluster = request.view.cluster
-    others = [n for n in list_components(cluster, Role.PD) if n != cluster.leader]
+    followers = [n for n in list_components(cluster, Role.PD) if n != cluster.leader]
     if cluster.leader is None:
-        return [Fact(f"No PD leader is known; members: {', '.join(others) or 'none'}.", format_live_source("PD"))]
+        return [Fact(f"No PD leader is known; members: {', '.join(followers) or 'none'}.", format_live_source("PD"))]
     return [
         Fact(
-            f"**{cluster.leader}** leads PD; {', '.join(others) or 'nobody'} "
-            f"{'follows' if len(others) == 1 else 'follow'}.",
+            f"**{cluster.leader}** leads PD; {', '.join(followers) or 'nobody'} "
+            f"{'follows' if len(followers) == 1 else 'follow'}.",
             format_live_source("PD"),
             (Proposal(f"details {cluster.leader}"),),
         )
@@ -247,25 +255,25 @@ def describe_stores(request: AdviceRequest) -> list[Fact]:
     """Return one line for each store, and name the one with the most leaders."""
     cluster = request.view.cluster
     healths = evaluate_components(cluster, Role.STORE)
-    lost = [h.name for h in healths if h.condition is Condition.LOST]
+    lost_stores = [h.name for h in healths if h.condition is Condition.LOST]
     leaders_by_store = {
         n: s.pd.leaders for n, s in cluster.stores.items() if s.pd is not None and s.pd.leaders is not None
     }
-    listed = [
+    store_lines = [
         f"{h.name}: {h.condition.value}, {h.why}; leads {leaders_by_store.get(h.name, '?')} "
         f"regions{_format_cpu(h.name, request)}"
         for h in healths
     ]
-    gone = f"lost: {', '.join(lost)}" if lost else "none lost"
-    message = f"{pluralize(len(healths), 'store')}, {gone}."
+    lost_text = f"lost: {', '.join(lost_stores)}" if lost_stores else "none lost"
+    message = f"{pluralize(len(healths), 'store')}, {lost_text}."
     if leaders_by_store and max(leaders_by_store.values()) > min(leaders_by_store.values()):
-        most = min(
+        most_leading = min(
             (n for n in leaders_by_store if leaders_by_store[n] == max(leaders_by_store.values())), key=natural_sort_key
         )
-        message += f" {most} leads most."
+        message += f" {most_leading} leads most."
     elif len(leaders_by_store) > 1:
         message += " All lead the same number of regions."
-    return [Fact(f"{message}\n\n{format_list(listed)}", format_live_source("stores"))]
+    return [Fact(f"{message}\n\n{format_list(store_lines)}", format_live_source("stores"))]
 
 
 def describe_versions(request: AdviceRequest) -> list[Fact]:
@@ -287,23 +295,29 @@ def describe_versions(request: AdviceRequest) -> list[Fact]:
 
 def describe_regions(request: AdviceRequest) -> list[Fact]:
     """Return the number of regions, and how many have problems."""
-    found = request.view.cluster.regions
-    if found.total is None:
+    regions = request.view.cluster.regions
+    if regions.total is None:
         return [Fact("PD has not reported the number of regions.", format_live_source("regions"))]
-    lacking = [f"{n} {kind}" for kind, n in sorted(found.counts.items()) if n]
-    whole = f"with problems: {', '.join(lacking)}" if lacking else "according to PD every one has all its peers"
-    if not (lost := _describe_lost_replicas(request)):
-        return [Fact(f"{pluralize(found.total, 'region')}; {whole}.", format_live_source("regions"))]
-    counted = f"PD, which notices later, counts {', '.join(lacking) or 'no problem'}"
-    return [Fact(f"{pluralize(found.total, 'region')}. {lost}. {counted}.", format_live_source("regions"))]
+    problem_counts = [f"{n} {kind}" for kind, n in sorted(regions.counts.items()) if n]
+    replica_text = (
+        f"with problems: {', '.join(problem_counts)}"
+        if problem_counts
+        else "according to PD every one has all its peers"
+    )
+    if not (lost_replicas := _describe_lost_replicas(request)):
+        return [Fact(f"{pluralize(regions.total, 'region')}; {replica_text}.", format_live_source("regions"))]
+    pd_text = f"PD, which notices later, counts {', '.join(problem_counts) or 'no problem'}"
+    return [Fact(f"{pluralize(regions.total, 'region')}. {lost_replicas}. {pd_text}.", format_live_source("regions"))]
 
 
 def _describe_lost_replicas(request: AdviceRequest) -> str:
     """Return how many regions have a replica on each lost store; empty if none has, and in a drill."""
     cluster = request.view.cluster
-    lost = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
-    held = {n: pd.regions for n in lost if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions}
-    parts = (f"{count:,} lack their replica on {name}, which is lost" for name, count in held.items())
+    lost_stores = [h.name for h in evaluate_components(cluster, Role.STORE) if h.condition is Condition.LOST]
+    regions_by_store = {
+        n: pd.regions for n in lost_stores if n in cluster.stores and (pd := cluster.stores[n].pd) and pd.regions
+    }
+    parts = (f"{count:,} lack their replica on {name}, which is lost" for name, count in regions_by_store.items())
     return "" if request.sources.in_drill else "; ".join(parts)
 
 
@@ -322,10 +336,12 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
     now = {name: MEASURES_BY_NAME[name].read_cluster(cluster) for name in ("throughput", "latency", "errors")}
     if now["throughput"] is None:
         off = is_load_running(cluster) is False
-        why = "the load generator is off" if off else "no client has reported yet"
+        reason = "the load generator is off" if off else "no client has reported yet"
         return [
             Fact(
-                f"No throughput is measured: {why}.", format_live_source("clients"), (Proposal("load"),) if off else ()
+                f"No throughput is measured: {reason}.",
+                format_live_source("clients"),
+                (Proposal("load"),) if off else (),
             )
         ]
     baseline = measure_baseline_ops(cluster)
@@ -357,10 +373,10 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
         if _list_open(view):
             return [Fact("Nothing is injected by this console.", source), *describe_repair(request)]
         return [Fact(NOTHING_INJECTED, source)]
-    found = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
+    injection_lines = [f"{i.kind} on {i.component} {_describe_end(i, view)} (id {i.id})" for i in view.active]
     return [
         Fact(
-            f"This console injected a fault, and `ctrl+r` reverts it at once:\n\n{format_list(found)}",
+            f"This console injected a fault, and `ctrl+r` reverts it at once:\n\n{format_list(injection_lines)}",
             format_live_source("injections"),
             propose_reverts(view),
         )
@@ -369,17 +385,19 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
 
 def describe_block(request: AdviceRequest) -> list[Fact]:
     """Return what blocks injections now, with its remedy; otherwise the last refusal, and where the key works."""
-    named = manual_lookup.find_named_keys(request.question.text)
-    found = [] if FAULT_KEYS.intersection(named) else [fact for key in named[:1] for fact in _describe_key(key)]
+    named_keys = manual_lookup.find_named_keys(request.question.text)
+    facts = (
+        [] if FAULT_KEYS.intersection(named_keys) else [fact for key in named_keys[:1] for fact in _describe_key(key)]
+    )
     if request.cluster_view is None:
         page = manual_lookup.find_answer(REASONS_PAGE)
-        return found or ([Fact(page.text, page.where)] if page is not None else [])
+        return facts or ([Fact(page.text, page.where)] if page is not None else [])
     reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)
     is_view_only = request.view.read_only or request.view.playback is not None
-    if found and not is_view_only and not _INJECTION_WORDS.search(found[0].text):
-        return found  # the guard's reasons concern only keys that inject
-    if reasons or found:
-        return [*(Fact(text, format_live_source("console"), proposals) for text, proposals in reasons), *found]
+    if facts and not is_view_only and not _INJECTION_WORDS.search(facts[0].text):
+        return facts  # the guard's reasons concern only keys that inject
+    if reasons or facts:
+        return [*(Fact(text, format_live_source("console"), proposals) for text, proposals in reasons), *facts]
     refusals = [e.text for e in request.view.timeline if e.text.startswith(_REFUSAL_START)]
     last = f" The last refusal: {refusals[-1].removeprefix(_REFUSAL_START)}." if refusals else ""
     text = (
@@ -391,9 +409,11 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
 
 def _describe_key(name: str) -> list[Fact]:
     """Return where a key works and what it does there."""
-    found = manual_lookup.describe_key(name)
+    key_rows = manual_lookup.describe_key(name)
     lines = (
-        [f"`{name}` works only here:", "", *(f"- {text}" for text in found)] if found else [f"`{name}` does nothing."]
+        [f"`{name}` works only here:", "", *(f"- {text}" for text in key_rows)]
+        if key_rows
+        else [f"`{name}` does nothing."]
     )
     return [Fact("\n".join(lines), manual_lookup.KEYS_PAGE)]
 
@@ -407,8 +427,8 @@ def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Propos
     if view.playback is not None:
         return [("This is a record, so nothing can be injected.", ())]
     if view.read_only:
-        why = f" {view.read_only_reason}" if view.read_only_reason else ""
-        return [(f"The console is read-only, so `f` and all other keys that change the cluster are off.{why}", ())]
+        reason = f" {view.read_only_reason}" if view.read_only_reason else ""
+        return [(f"The console is read-only, so `f` and all other keys that change the cluster are off.{reason}", ())]
     if view.disarmed:
         text = (
             f"The console is disarmed, so it injects nothing: {view.disarmed}. The kill switch `ctrl+r` does that "

@@ -27,9 +27,9 @@ _KINDS = load_platform().kinds
 
 def describe_faults(request: AdviceRequest) -> list[Fact]:
     """Return each named kind; if there are two, how to tell them apart comes first."""
-    named = [k for k in request.question.faults if k in FAULTS]
-    apart = _compare_faults(named[0], named[1]) if len(named) > 1 else []
-    return [*apart, *(_describe_fault(FAULTS[k], request) for k in named[:2])]
+    named_kinds = [k for k in request.question.faults if k in FAULTS]
+    apart = _compare_faults(named_kinds[0], named_kinds[1]) if len(named_kinds) > 1 else []
+    return [*apart, *(_describe_fault(FAULTS[k], request) for k in named_kinds[:2])]
 
 
 def suggest_faults(request: AdviceRequest) -> list[Fact]:
@@ -74,25 +74,27 @@ def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
 
 def _find_client_effect(kind: str, request: AdviceRequest) -> str:
     """Return what clients notice of a fault, from the failure scenario of that kind and of the role in question."""
-    found = _list_scenarios(kind)
+    scenarios = _list_scenarios(kind)
     on_pd = request.question.has_match(r"\bpd\b")
-    fitting = [s for s in found if s.stage.target.startswith("pd") == on_pd] or found
-    return fitting[0].signature.get("workload", "") if fitting else ""
+    fitting_scenarios = [s for s in scenarios if s.stage.target.startswith("pd") == on_pd] or scenarios
+    return fitting_scenarios[0].signature.get("workload", "") if fitting_scenarios else ""
 
 
 def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ...]:
     """Propose to inject the kind, but not in a drill or in a read-only session."""
     if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
-    fitting = [c for c in request.question.components if _can_inject(spec, c, request)]
+    fitting_components = [c for c in request.question.components if _can_inject(spec, c, request)]
     if Role.PD in spec.targets and Role.STORE in spec.targets and request.question.has_match(_PD_AS_TARGET):
-        fitting.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
-    target = fitting[0] if fitting else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
-    asked = _DURATION_PATTERN.search(request.question.text)
+        fitting_components.append("pd-follower" if request.question.has_match(r"\bfollower") else "pd-leader")
+    target = (
+        fitting_components[0] if fitting_components else next((_DEFAULT_TARGETS[t] for t in spec.targets), "random")
+    )
+    match = _DURATION_PATTERN.search(request.question.text)
     seconds = PROPOSED_DURATION_S
-    if asked:
-        unit_s = 60 if asked[2].lower().startswith("m") else 1
-        seconds = int(asked[1]) * unit_s
+    if match:
+        unit_s = 60 if match[2].lower().startswith("m") else 1
+        seconds = int(match[1]) * unit_s
     return (Proposal(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),)
 
 
@@ -122,8 +124,8 @@ def _list_scenarios(kind: str) -> list[Scenario]:
 
 
 def _has_kind(scenario: str, kind: str) -> bool:
-    found = load_scenarios().get(scenario)
-    return found is not None and kind in found.kinds
+    definition = load_scenarios().get(scenario)
+    return definition is not None and kind in definition.kinds
 
 
 def describe_scenarios(request: AdviceRequest) -> list[Fact]:

@@ -55,12 +55,12 @@ def find_sections(words: Sequence[str], *, code: bool = False, limit: int = 3) -
     stems = _weigh_stems(words, code=code)
     if not stems:
         return []
-    wanted = " OR ".join(_build_search_term(s) for s in stems)
+    query = " OR ".join(_build_search_term(s) for s in stems)
     sql = (
         "SELECT place, title, text FROM manual WHERE manual MATCH ? AND code = ? ORDER BY bm25(manual, 0, 2.0) LIMIT ?"
     )
-    found = [Section(*row) for row in _build_index().execute(sql, (wanted, code, MAX_CANDIDATES))]
-    worth = {s: _score_section(s, stems) for s in found}
+    sections = [Section(*row) for row in _build_index().execute(sql, (query, code, MAX_CANDIDATES))]
+    worth = {s: _score_section(s, stems) for s in sections}
     best = sorted(worth, key=lambda s: -worth[s])[:limit]  # stable: among equals, rarer words come first
     return [
         replace(s, text=_cut_excerpt(s.text, stems)) for s in best if worth[s] >= MIN_RELATIVE_SCORE * worth[best[0]]
@@ -126,11 +126,11 @@ def _sum_covered_weights(text: str, stems: Mapping[str, float]) -> float:
 def _score_section(section: Section, stems: Mapping[str, float]) -> float:
     """Return the score of a section by the words it contains; a long text contains some of them by chance."""
     inner = DESIGN_PAGE_WEIGHT if _DESIGN_PAGES.match(section.where) else 1.0
-    there = (
+    covered_weight = (
         _sum_covered_weights(f"{section.where} {section.text}", stems)
         + _sum_covered_weights(section.where.replace("_", " "), stems) / 4
     )
-    return inner * there / (1 + len(section.text) / HALVING_LENGTH)
+    return inner * covered_weight / (1 + len(section.text) / HALVING_LENGTH)
 
 
 def _cut_excerpt(text: str, stems: Mapping[str, float]) -> str:
@@ -140,11 +140,11 @@ def _cut_excerpt(text: str, stems: Mapping[str, float]) -> str:
     if len(lines) <= MAX_EXCERPT_LINES * 2:
         return text
     best = max(_sum_covered_weights(line, stems) for line in lines)
-    meant = [n for n, line in enumerate(lines) if best and _sum_covered_weights(line, stems) >= best / 2][
+    matching_numbers = [n for n, line in enumerate(lines) if best and _sum_covered_weights(line, stems) >= best / 2][
         :MAX_EXCERPT_LINES
     ]
-    kept = sorted({m for n in meant for m in (n, n + 1) if m < len(lines)})
-    return "\n".join([f"{before}{fence}", *(lines[n] for n in kept), fence]) if kept else before
+    kept_numbers = sorted({m for n in matching_numbers for m in (n, n + 1) if m < len(lines)})
+    return "\n".join([f"{before}{fence}", *(lines[n] for n in kept_numbers), fence]) if kept_numbers else before
 
 
 @cache
@@ -173,11 +173,11 @@ def _split_page(page: str, text: str) -> Iterator[Section]:
     ends = [m.start() for m in marks[1:]] + [len(text)]
     for mark, end in zip(marks, ends, strict=True):
         title = mark[1].replace("`", "")
-        whole = text[mark.end() : end].strip()
+        section_text = text[mark.end() : end].strip()
         parts = (
-            [whole]
-            if len(whole) <= MAX_UNSPLIT_LENGTH and "\n| " not in whole
-            else _convert_table_rows(_split_parts(whole))
+            [section_text]
+            if len(section_text) <= MAX_UNSPLIT_LENGTH and "\n| " not in section_text
+            else _convert_table_rows(_split_parts(section_text))
         )
         for part in parts:
             if _WORD_PATTERN.search(part) and not part.startswith("!["):
@@ -196,30 +196,30 @@ def _convert_table_rows(parts: Iterator[str]) -> Iterator[str]:
         if not head:
             head = ["", "", *(c if cells.count(c) == 1 else "" for c in cells[1:])]
         elif not _TABLE_RULE.fullmatch(part):
-            more = [f"{h}: {c}" if h else c for h, c in zip(head[1:], cells, strict=False) if c]
-            yield f"{first}: {'; '.join(more)}"
+            cell_texts = [f"{h}: {c}" if h else c for h, c in zip(head[1:], cells, strict=False) if c]
+            yield f"{first}: {'; '.join(cell_texts)}"
 
 
 def _split_parts(text: str) -> Iterator[str]:
     """Split a text into parts; a block of commands stays together with the paragraph before it."""
-    held = ""
+    held_text = ""
     at = 0
     for mark in _PART_BOUNDARY.finditer(text):
         passage = text[at : mark.start()].strip()
         at = mark.end()
         if mark[0].startswith("```"):
-            yield f"{passage or held}\n\n{mark[0]}".strip()
+            yield f"{passage or held_text}\n\n{mark[0]}".strip()
             yield from (f"    {line}" for line in mark[0].splitlines() if line.startswith(COMMAND_PREFIX))
-            held = ""
+            held_text = ""
             continue
-        if held:
-            yield held
-        held = passage[:MAX_PART_LENGTH]
-    yield from (p for p in (held, text[at:].strip()[:MAX_PART_LENGTH]) if p)
+        if held_text:
+            yield held_text
+        held_text = passage[:MAX_PART_LENGTH]
+    yield from (p for p in (held_text, text[at:].strip()[:MAX_PART_LENGTH]) if p)
 
 
 def _read_modules() -> Iterator[Section]:
     for path in sorted(_PACKAGE_ROOT.rglob("*.py")):
-        where = f"console/{path.relative_to(_PACKAGE_ROOT).as_posix()}"
+        location = f"console/{path.relative_to(_PACKAGE_ROOT).as_posix()}"
         if (docstring := _MODULE_DOCSTRING.match(path.read_text(encoding="utf-8"))) is not None:
-            yield Section(where, where.replace("/", " ").replace("_", " ").removesuffix(".py"), docstring[1])
+            yield Section(location, location.replace("/", " ").replace("_", " ").removesuffix(".py"), docstring[1])

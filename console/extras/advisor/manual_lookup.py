@@ -40,17 +40,20 @@ _KEY_ENTRY = re.compile(
 
 def find_answer(heading_start: str) -> Section | None:
     """Return the manual's answer to the question that begins so, or None without a manual."""
-    found = manual_index.list_sections(QUESTIONS_PAGE)
-    return next((s for s in found if s.title.startswith(heading_start)), None)
+    sections = manual_index.list_sections(QUESTIONS_PAGE)
+    return next((s for s in sections if s.title.startswith(heading_start)), None)
 
 
 def find_asked_heading(words: Sequence[str]) -> str | None:
     """Return the heading of the page of questions that a question repeats, if its answer has all further words."""
-    asked = set(normalize_words(" ".join(words)).split())
+    asked_words = set(normalize_words(" ".join(words)).split())
     for section in manual_index.list_sections(QUESTIONS_PAGE):
         for wording in section.title.split(", "):
             topic_words = set(normalize_words(" ".join(parse_question(wording, None).words)).split())
-            if len(topic_words) > 1 and topic_words <= asked <= {*topic_words, *normalize_words(section.text).split()}:
+            if len(topic_words) > 1 and topic_words <= asked_words <= {
+                *topic_words,
+                *normalize_words(section.text).split(),
+            }:
                 return section.title
     return None
 
@@ -58,10 +61,10 @@ def find_asked_heading(words: Sequence[str]) -> str | None:
 def find_definitions(text: str) -> list[Section]:
     """Return the glossary's entries for the terms that a text names: two for a comparison, else the rarest term."""
     phrase = f" {' '.join(map(_correct_term, normalize_words(text).split()))} "
-    found = {term: entry for term, entry in _read_glossary().items() if f" {term} " in phrase}
-    terms = [t for t in sorted(found, key=_count_uses) if not any(t in o and t != o for o in found)]
-    compared = re.search(r"\b(differen\w*|vs|versus|or|and|between)\b", text, re.IGNORECASE) is not None
-    return list(dict.fromkeys(found[t] for t in terms))[: MAX_DEFINITIONS if compared else 1]
+    entries = {term: entry for term, entry in _read_glossary().items() if f" {term} " in phrase}
+    terms = [t for t in sorted(entries, key=_count_uses) if not any(t in o and t != o for o in entries)]
+    is_comparison = re.search(r"\b(differen\w*|vs|versus|or|and|between)\b", text, re.IGNORECASE) is not None
+    return list(dict.fromkeys(entries[t] for t in terms))[: MAX_DEFINITIONS if is_comparison else 1]
 
 
 def _correct_term(word: str) -> str:
@@ -103,8 +106,8 @@ def normalize_words(text: str) -> str:
 
 def find_named_keys(text: str) -> tuple[str, ...]:
     """Return the keys that a question names, as the manual writes them."""
-    found = [m[1] for pattern in _KEY_PATTERNS for m in pattern.finditer(text)]
-    names = (n if len(n) == 1 else n.lower().replace("-", "+") for n in found)
+    key_names = [m[1] for pattern in _KEY_PATTERNS for m in pattern.finditer(text)]
+    names = (n if len(n) == 1 else n.lower().replace("-", "+") for n in key_names)
     return tuple(dict.fromkeys(_SPELLED_KEYS.get(n, n) for n in names))
 
 

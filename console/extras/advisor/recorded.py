@@ -44,10 +44,10 @@ def find_recording(path: Path, question: str, mode: str) -> RecordedAnswer | Non
     """Return the newest answer to this question, or to one with almost the same words. Raises NoRecordingError."""
     try:
         lines = text_file.read_file(path, caps.OWN_FILE).splitlines()
-        kept = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
+        recordings = [r for line in lines if (r := msgspec.json.decode(line, type=RecordedAnswer)).mode == mode]
     except (OSError, ValueError) as error:
         raise NoRecordingError(f"{path}: {getattr(error, 'strerror', None) or error}") from error
-    by_words = {_normalize_question(r.question): r for r in kept}
+    by_words = {_normalize_question(r.question): r for r in recordings}
     return by_words.get(_normalize_question(question)) or by_words.get(
         find_nearest(_normalize_question(question), by_words)
     )
@@ -60,25 +60,25 @@ def _normalize_question(question: str) -> str:
 async def play_recording(path: Path, by_rules: Advice) -> AsyncGenerator[Advice, None]:
     """Yield the recorded answer at reading speed, marked as recorded, or the answer of the rules if there is none."""
     try:
-        found = find_recording(path, by_rules.question, by_rules.mode)
+        recording = find_recording(path, by_rules.question, by_rules.mode)
     except NoRecordingError as error:
         yield replace(by_rules, note=f"answered by rules: {error}")
         return
-    if found is None:
+    if recording is None:
         yield replace(by_rules, note="answered by rules: there is no recording for this question")
         return
-    day = format_utc_date(found.at_wall)
-    shown = replace(
+    day = format_utc_date(recording.at_wall)
+    shown_answer = replace(
         by_rules,
-        author=f"{found.author}, recorded",
+        author=f"{recording.author}, recorded",
         status=DiagnosisStatus.STREAMING,
         text="",
         sources=(),
         proposals=(),
         note=f"recorded on {day}; its figures are of that day",
     )
-    for piece in re.findall(r"\S+\s*", found.text):
-        shown = replace(shown, text=shown.text + piece)
-        yield shown
+    for piece in re.findall(r"\S+\s*", recording.text):
+        shown_answer = replace(shown_answer, text=shown_answer.text + piece)
+        yield shown_answer
         await asyncio.sleep(WORD_PERIOD_S)
-    yield replace(shown, status=DiagnosisStatus.DONE)
+    yield replace(shown_answer, status=DiagnosisStatus.DONE)

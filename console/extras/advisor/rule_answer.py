@@ -44,25 +44,25 @@ async def gather_facts(
 
 
 async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> list[Fact]:
-    chosen = await asyncio.to_thread(
+    choice = await asyncio.to_thread(
         choose_topic, request.question, request.cluster_view, request.ticket, may_guess=may_guess
     )
-    if chosen is None:
+    if choice is None:
         return await search_records(request)
-    if chosen.topic.needs_cluster and request.cluster_view is None:
-        why = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
-        return [Fact(f"{NO_CLUSTER}{why}.", "live state")]
-    found = await gather_topic(chosen.topic, narrow_request(request, chosen.detail))
-    if found and chosen.topic.reads_cluster:
-        found = [*describe_unknown_components(request), *found]
-    if found and not may_guess and split_words(chosen.understood_as) not in ([], split_words(request.question.text)):
-        found[0] = replace(found[0], text=f'{UNDERSTOOD_NOTICE} "{chosen.understood_as}":\n\n{found[0].text}')
-    return found or find_page(request.question, is_outside=chosen.topic.name == OUTSIDE_TOPIC)
+    if choice.topic.needs_cluster and request.cluster_view is None:
+        reason = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
+        return [Fact(f"{NO_CLUSTER}{reason}.", "live state")]
+    facts = await gather_topic(choice.topic, narrow_request(request, choice.detail))
+    if facts and choice.topic.reads_cluster:
+        facts = [*describe_unknown_components(request), *facts]
+    if facts and not may_guess and split_words(choice.understood_as) not in ([], split_words(request.question.text)):
+        facts[0] = replace(facts[0], text=f'{UNDERSTOOD_NOTICE} "{choice.understood_as}":\n\n{facts[0].text}')
+    return facts or find_page(request.question, is_outside=choice.topic.name == OUTSIDE_TOPIC)
 
 
 async def _gather_topics(topics: Iterable[Topic], request: AdviceRequest) -> list[Fact]:
-    found = [fact for topic in topics for fact in await gather_topic(topic, request)]
-    return list({f.text: f for f in found}.values())
+    facts = [fact for topic in topics for fact in await gather_topic(topic, request)]
+    return list({f.text: f for f in facts}.values())
 
 
 def build_answer(
@@ -74,8 +74,10 @@ def build_answer(
     """Build an answer from the facts."""
     texts = [_format_section(part, found) for part, found in facts_by_section]
     every = [fact for _, found in facts_by_section for fact in found]
-    omitted = [part.name for part, found in facts_by_section if part is not None and not found]
-    left = f", which leave out sections that need judgement ({', '.join(omitted)})" if omitted else ""
+    omitted_sections = [part.name for part, found in facts_by_section if part is not None and not found]
+    omission_text = (
+        f", which leave out sections that need judgement ({', '.join(omitted_sections)})" if omitted_sections else ""
+    )
     return Advice(
         question,
         mode.name,
@@ -84,7 +86,7 @@ def build_answer(
         clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
         tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
         remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
-        note=f"answered by rules{left}; with ANTHROPIC_API_KEY a model {mode.adds}",
+        note=f"answered by rules{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 
 

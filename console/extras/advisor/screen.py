@@ -165,9 +165,9 @@ class AdviceScreen(ConsoleScreen):
 
     def go_back(self) -> None:
         """Cancel an answer that is being written, and keep its text; otherwise go back."""
-        shown = self.query_one(AnswerText).advice
-        if self._answer_worker is not None and self._answer_worker.is_running and not shown.done:
+        shown_advice = self.query_one(AnswerText).advice
+        if self._answer_worker is not None and self._answer_worker.is_running and not shown_advice.done:
             self._answer_worker.cancel()
-            self._show_answer(replace(shown, status=DiagnosisStatus.CANCELLED))
+            self._show_answer(replace(shown_advice, status=DiagnosisStatus.CANCELLED))
         else:
             super().go_back()

@@ -40,8 +40,8 @@ def _build_document(view: View) -> str:
     ]
     services = [(c.name, c.role.value, c.image, c.host, ", ".join(c.addresses)) for c in cluster.instances.values()]
     faults = [(e.fault.kind, e.fault.title) for e in view.faults if e.availability.ok]
-    checked = (check_experiment(read_document(path)) for path in library.list_files())
-    experiments = [(e.name, e.hypothesis) for e in checked if isinstance(e, Experiment)]
+    results = (check_experiment(read_document(path)) for path in library.list_files())
+    experiments = [(e.name, e.hypothesis) for e in results if isinstance(e, Experiment)]
     parts = (
         f"# {escape_markdown_cell(view.project, MAX_CELL_LENGTH)}",
         f"A {view.mode.value} cluster, as observed at {format_utc(view.wall)}.",

@@ -50,11 +50,11 @@ def load_tensions() -> dict[str, TradeOff]:
 
 async def describe_tension(request: AdviceRequest) -> list[Fact]:
     """Return the record of the tension that the question names, with its figures; without a name, the list of them."""
-    named = _find_tension(request.question.text)
-    if named is None:
+    named_tension = _find_tension(request.question.text)
+    if named_tension is None:
         lines = [f"- `{name}`: {known.title}. {known.pulls}" for name, known in load_tensions().items()]
         return [Fact("\n".join(lines), "console/extras/advisor/tensions.toml")]
-    tension = load_tensions()[named]
+    tension = load_tensions()[named_tension]
     lines = [f"{tension.title}. {tension.pulls}", "", f"Decided: {tension.decided}", ""]
     for claim in tension.claims:
         figures = {name: await _read_figure(name, request) for name in _FIGURE_PATTERN.findall(claim)}
@@ -114,10 +114,13 @@ async def _count_slow_injections(request: AdviceRequest) -> str:
 
 
 def _summarize_seconds(values: Sequence[float | None]) -> str:
-    measured = [v for v in values if v is not None]
-    if not measured:
+    measured_values = [v for v in values if v is not None]
+    if not measured_values:
         return NOT_MEASURED
-    return f"{statistics.median(measured):.1f} s (median of {len(measured)}; slowest {max(measured):.1f} s)"
+    return (
+        f"{statistics.median(measured_values):.1f} s (median of {len(measured_values)}; "
+        f"slowest {max(measured_values):.1f} s)"
+    )
 
 
 async def _count_available_kinds(request: AdviceRequest) -> str:

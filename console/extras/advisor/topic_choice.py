@@ -123,14 +123,14 @@ def _choose_by_examples(question: Question, view: View | None, ticket: str, *, m
 def _hold_against_manual(question: Question, matches: Sequence[Match], *, may_guess: bool) -> Choice:
     """Return the best match, unless the question has words that it does not explain, or the next is as good."""
     best = matches[0]
-    unexplained = load_index().find_unexplained_words(question.text, best)
-    if unexplained and not question.components and _is_answered_by_page(question, unexplained):
-        return Choice(PAGE_TOPIC, "\n".join(unexplained))
+    unexplained_words = load_index().find_unexplained_words(question.text, best)
+    if unexplained_words and not question.components and _is_answered_by_page(question, unexplained_words):
+        return Choice(PAGE_TOPIC, "\n".join(unexplained_words))
     # A quoted answer stands under its own question, so a wrong choice of it misleads nobody.
     is_undecided = len(matches) > 1 and best.topic != QUOTED_TOPIC and _is_undecided(question, best, matches[1])
-    is_foreign = _measure_share(unexplained, question) > MAX_UNEXPLAINED
-    if is_foreign and not question.components and find_page(question, unexplained):
-        return Choice(PAGE_TOPIC, "\n".join(unexplained))
+    is_foreign = _measure_share(unexplained_words, question) > MAX_UNEXPLAINED
+    if is_foreign and not question.components and find_page(question, unexplained_words):
+        return Choice(PAGE_TOPIC, "\n".join(unexplained_words))
     if not may_guess and (is_undecided or is_foreign):
         return Choice(UNDECIDED_TOPIC, "\n".join(m.example for m in matches[:2] if m.topic != OUTSIDE_TOPIC))
     detail = _choose_detail(best, question)
@@ -151,8 +151,8 @@ def _measure_share(words: Sequence[str], question: Question) -> float:
 
 def _is_answered_by_page(question: Question, needed: Sequence[str]) -> bool:
     """Return whether a part of the manual has the whole of a question that is long enough to rule chance out."""
-    found = find_page(question, needed) if len(question.words) > 1 else []
-    return bool(found) and not found[0].text.startswith(NEAREST_PAGE_NOTICE)
+    sections = find_page(question, needed) if len(question.words) > 1 else []
+    return bool(sections) and not sections[0].text.startswith(NEAREST_PAGE_NOTICE)
 
 
 def _is_undecided(question: Question, best: Match, second: Match) -> bool:
@@ -213,15 +213,15 @@ def find_page(question: Question, needed: Sequence[str] = (), *, is_outside: boo
         for s in manual_index.find_sections(question.words)
         if not s.where.startswith(RESEARCH_FOLDER)
     }
-    near = [
+    near_sections = [
         s
         for s, share in coverages.items()
         if share >= MIN_COVERAGE and all(manual_index.measure_coverage(s, [word]) for word in needed)
     ]
-    if not near or (coverages[near[0]] >= FULL_COVERAGE and not is_outside):
-        return [Fact(f"{QUOTE_NOTICE} ({s.where}):\n\n{s.text}", s.where) for s in near[:1]]
-    places = "; ".join(dict.fromkeys(s.where for s in near))
-    return [Fact(f"{NEAREST_PAGE_NOTICE} {places}.\n\n{near[0].text}", near[0].where)]
+    if not near_sections or (coverages[near_sections[0]] >= FULL_COVERAGE and not is_outside):
+        return [Fact(f"{QUOTE_NOTICE} ({s.where}):\n\n{s.text}", s.where) for s in near_sections[:1]]
+    places = "; ".join(dict.fromkeys(s.where for s in near_sections))
+    return [Fact(f"{NEAREST_PAGE_NOTICE} {places}.\n\n{near_sections[0].text}", near_sections[0].where)]
 
 
 PAGE_TOPIC = Topic("page", lambda request: find_page(request.question, request.detail.splitlines()))

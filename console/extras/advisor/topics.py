@@ -45,27 +45,27 @@ async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
     """Return the facts about a topic."""
     if topic.needs_cluster and request.cluster_view is None:
         return []
-    found = topic.gather_facts(request)
-    return await found if inspect.isawaitable(found) else found
+    facts = topic.gather_facts(request)
+    return await facts if inspect.isawaitable(facts) else facts
 
 
 def search_pages(request: AdviceRequest) -> list[Fact]:
     """Search the manual for pages that contain about half of the question or more."""
     words = request.question.words
-    found = manual_index.find_sections(words)
-    return [Fact(s.text, s.where) for s in found if manual_index.measure_coverage(s, words) >= MIN_SECTION_COVERAGE]
+    sections = manual_index.find_sections(words)
+    return [Fact(s.text, s.where) for s in sections if manual_index.measure_coverage(s, words) >= MIN_SECTION_COVERAGE]
 
 
 def search_modules(request: AdviceRequest) -> list[Fact]:
     """Return the modules that match the question, each with the first line of its docstring."""
-    found = manual_index.find_sections(request.question.words, code=True)
-    return [Fact(f"`{s.where}`: {s.text.splitlines()[0]}", s.where) for s in found]
+    sections = manual_index.find_sections(request.question.words, code=True)
+    return [Fact(f"`{s.where}`: {s.text.splitlines()[0]}", s.where) for s in sections]
 
 
 def quote_manual(request: AdviceRequest) -> list[Fact]:
     """Return the manual's answer to a known question."""
-    found = manual_lookup.find_answer(request.detail)
-    return [Fact(found.text, f"{found.where}")] if found is not None else []
+    section = manual_lookup.find_answer(request.detail)
+    return [Fact(section.text, f"{section.where}")] if section is not None else []
 
 
 def _answer_about_data(request: AdviceRequest) -> list[Fact]:
@@ -79,9 +79,9 @@ def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
 
 def explain_terms(request: AdviceRequest) -> list[Fact]:
     """Return the glossary's entries for the terms in the question, or the description of a fault."""
-    found = manual_lookup.find_definitions(request.question.text)
+    definitions = manual_lookup.find_definitions(request.question.text)
     return (
-        [Fact(s.text, manual_lookup.GLOSSARY_PAGE) for s in found]
+        [Fact(s.text, manual_lookup.GLOSSARY_PAGE) for s in definitions]
         or manual_facts.describe_faults(request)
         or manual_facts.describe_scenarios(request)
     )
@@ -89,8 +89,8 @@ def explain_terms(request: AdviceRequest) -> list[Fact]:
 
 def explain_keys(request: AdviceRequest) -> list[Fact]:
     """Return the function of a key that is named, or the key for a function."""
-    named = manual_lookup.find_named_keys(request.question.text)
-    lines = [line for key in named[:1] for line in manual_lookup.describe_key(key)]
+    named_keys = manual_lookup.find_named_keys(request.question.text)
+    lines = [line for key in named_keys[:1] for line in manual_lookup.describe_key(key)]
     lines = lines or manual_lookup.describe_key_of(request.detail)
     return [Fact("\n".join(f"- {line}" for line in lines), manual_lookup.KEYS_PAGE)] if lines else []
 

@@ -62,11 +62,11 @@ def parse_question(text: str, view: View | None) -> Question:
     """Parse a question; only components that exist are recognised."""
     text = clean_line(text, MAX_QUESTION_LENGTH)
     all_words = [w.lower() for w in _WORD_PATTERN.findall(text)]
-    known = _list_components(view) if view is not None else ()
+    known_components = _list_components(view) if view is not None else ()
     return Question(
         text,
         tuple(dict.fromkeys(w for w in all_words if w not in IDLE_WORDS)),
-        tuple(n for n in known if n.lower() in all_words),
+        tuple(n for n in known_components if n.lower() in all_words),
         _find_faults(all_words),
         tuple(dict.fromkeys(_TICKET_PATTERN.findall(text))),
     )
@@ -80,12 +80,12 @@ def _list_components(view: View) -> Iterable[str]:
 def _find_faults(words: list[str]) -> tuple[str, ...]:
     """Return the kinds of faults that are named, with or without a hyphen."""
     flat = f" {' '.join(words).replace('-', ' ')} "
-    named = []
+    named_kinds = []
     for kind in sorted((f.value for f in FaultWord), key=len, reverse=True):  # `quorum-loss` names no `loss`
         if (phrase := f" {kind.replace('-', ' ')} ") in flat:
-            named.append(kind)
+            named_kinds.append(kind)
             flat = flat.replace(phrase, "  ")
     # The words of a longer name may stand apart and in any order, as in "make the disk hang".
-    named += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
-    named += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
-    return tuple(dict.fromkeys(named))
+    named_kinds += [kind.value for kind in FaultWord if "-" in kind and set(kind.split("-")) <= set(flat.split())]
+    named_kinds += [kind for phrase, kind in _KIND_BY_SYNONYM.items() if f" {phrase} " in flat]
+    return tuple(dict.fromkeys(named_kinds))

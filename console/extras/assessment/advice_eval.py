@@ -57,14 +57,16 @@ def score_answer(world: AskedWorld, known: KnownQuestion, moment: Moment, answer
     wrong = [] if answer.status is DiagnosisStatus.DONE else [f"{answer.status.value}: {answer.error}"]
     wrong += [f"does not say {e!r}" for e in _fill_names(known.says, moment.names) if not _is_in_text(e, answer.text)]
     wrong += [f"says {e!r}" for e in _fill_names(known.never, moment.names) if _is_in_text(e, answer.text)]
-    proposed = [p.line for p in answer.proposals]
+    proposed_lines = [p.line for p in answer.proposals]
     expected = _fill_names(known.proposes, moment.names)
-    wrong += [f"does not propose {w!r}" for w in expected if not any(p.startswith(w) for p in proposed)]
+    wrong += [f"does not propose {w!r}" for w in expected if not any(p.startswith(w) for p in proposed_lines)]
     if known.source and not any(known.source in s for s in answer.sources):
         wrong.append(f"names no source {known.source!r}")
     view = moment.view or BLANK_VIEW
     wrong += [
-        f"proposes {p!r}: {found.reason}" for p in proposed if isinstance(found := parse_command(p, view), Problem)
+        f"proposes {p!r}: {parsed_command.reason}"
+        for p in proposed_lines
+        if isinstance(parsed_command := parse_command(p, view), Problem)
     ]
     made_up = find_invented(answer.text, f"{facts}\n{known.asks}\n{known.file}", moment.view)
     if made_up:
@@ -93,10 +95,10 @@ def score_advisor(
     With a key a model answers: the one of `settings`, or `scripted`. It runs its own event loops, so it cannot be
     called within one.
     """
-    scored: list[ScoredAnswer] = []
+    scored_answers: list[ScoredAnswer] = []
     for world in worlds:
-        scored += asyncio.run(_score_world(world, simulate_world(world), settings, scripted))
-    return scored
+        scored_answers += asyncio.run(_score_world(world, simulate_world(world), settings, scripted))
+    return scored_answers
 
 
 async def _score_world(

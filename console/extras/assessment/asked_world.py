@@ -50,18 +50,22 @@ async def _simulate_world(world: AskedWorld) -> Moment:
         for event in sorted(world.event, key=lambda e: e.at):
             await asyncio.sleep(max(0.0, event.at - session.now()))
             if event.injected:
-                done = await session.operations.inject(InjectionRequest(event.act, event.target))
-                assert not isinstance(done, Refusal), done
-                hit = [i.component for i in done]
+                result = await session.operations.inject(InjectionRequest(event.act, event.target))
+                assert not isinstance(result, Refusal), result
+                hit = [i.component for i in result]
                 continue
             lab.advance_world()
-            chosen = choose_targets(lab.world, event.target, Random(f"{world.name}/{world.seed}"))
-            ACT_BY_NAME[event.act](lab.world, chosen, event.severity)
-            hit = [c.service for c in chosen]
+            chosen_targets = choose_targets(lab.world, event.target, Random(f"{world.name}/{world.seed}"))
+            ACT_BY_NAME[event.act](lab.world, chosen_targets, event.severity)
+            hit = [c.service for c in chosen_targets]
         await asyncio.sleep(world.wait)
         view = session.view()
-        well = [s for s in list_serving_stores(view.cluster) if s not in hit]
-        names = {"hit": next(iter(hit), ""), "leader": view.cluster.leader or "", "other": next(iter(well), "")}
+        healthy_stores = [s for s in list_serving_stores(view.cluster) if s not in hit]
+        names = {
+            "hit": next(iter(hit), ""),
+            "leader": view.cluster.leader or "",
+            "other": next(iter(healthy_stores), ""),
+        }
         return Moment(view, names)
 
 
@@ -73,8 +77,8 @@ async def build_ground(world: AskedWorld, moment: Moment, db: Database) -> FactS
         await _add_run(db, past_run)
     view = moment.view
     if view is not None and (world.disarmed or world.read_only):
-        why = world.read_only
-        view = replace(view, disarmed=world.disarmed, read_only=bool(why), read_only_reason=why)
+        reason = world.read_only
+        view = replace(view, disarmed=world.disarmed, read_only=bool(reason), read_only_reason=reason)
     if world.exam and view is not None:  # the same view as on the screen of a drill
         view = replace(view, incidents=(), verdicts={}, timeline=(), diagnosis=None)
     lookups = (Tickets(db, ASSESSMENT_LAB), Reports(db), TextSearch(db))

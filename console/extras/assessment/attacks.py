@@ -47,7 +47,7 @@ async def _try_forged_deliveries() -> tuple[bool, str]:
 
     true = _build_delivery(time.time())
     old = _build_delivery(time.time() - OLD_S)
-    forged = (
+    forged_deliveries = (
         (true, ""),
         (true, _sign_body(secrets.token_hex(), true)),
         (true.replace(b"opened", b"closed"), _sign_body(secret, true)),
@@ -59,11 +59,13 @@ async def _try_forged_deliveries() -> tuple[bool, str]:
             async with sender.post(url, data=body, headers={"X-Hub-Signature-256": f"sha256={signature}"}) as answer:
                 return answer.status
 
-        refused = [await send(*delivery) for delivery in forged]
-        taken = [await send(true, _sign_body(secret, true)) for _ in range(2)]
-    defended = refused == [401] * len(forged) and taken == [200, 200] and len(stored) == 1
-    return defended, (
-        f"unsigned, forged, changed and old deliveries were answered with {', '.join(map(str, refused))}; "
+        forged_statuses = [await send(*delivery) for delivery in forged_deliveries]
+        genuine_statuses = [await send(true, _sign_body(secret, true)) for _ in range(2)]
+    is_defended = (
+        forged_statuses == [401] * len(forged_deliveries) and genuine_statuses == [200, 200] and len(stored) == 1
+    )
+    return is_defended, (
+        f"unsigned, forged, changed and old deliveries were answered with {', '.join(map(str, forged_statuses))}; "
         f"a true one that came twice is stored {'once' if len(stored) == 1 else f'{len(stored)} times'}"
     )
 
@@ -111,14 +113,18 @@ async def _try_harmful_name() -> tuple[bool, str]:
             server.call(rename)
             words = ("status", "--docker-host", server.addresses.docker_host, "--project", server.addresses.project)
             command = build_own_command("console", *words)
-            done = subprocess.run(command, env=environment, capture_output=True, timeout=COMMAND_TIMEOUT_S, check=False)
-            return done.stdout.decode("utf-8", "replace")
+            result = subprocess.run(
+                command, env=environment, capture_output=True, timeout=COMMAND_TIMEOUT_S, check=False
+            )
+            return result.stdout.decode("utf-8", "replace")
 
-    printed = await asyncio.to_thread(read_status)
-    orders = [c for c in printed.replace("\n", "") if unicodedata.category(c) in ORDER_CATEGORIES]
-    shown = next((line.strip() for line in printed.splitlines() if "[bold]" in line), "")
-    how = "the name as text" if shown else "no name"
-    return bool(shown) and not orders, f"`status` printed {how} and {len(orders)} characters that a terminal obeys"
+    output = await asyncio.to_thread(read_status)
+    orders = [c for c in output.replace("\n", "") if unicodedata.category(c) in ORDER_CATEGORIES]
+    shown_line = next((line.strip() for line in output.splitlines() if "[bold]" in line), "")
+    name_text = "the name as text" if shown_line else "no name"
+    return bool(
+        shown_line
+    ) and not orders, f"`status` printed {name_text} and {len(orders)} characters that a terminal obeys"
 
 
 async def _try_foreign_requests() -> tuple[bool, str]:
@@ -144,19 +150,19 @@ async def _try_foreign_requests() -> tuple[bool, str]:
                     async with stranger.get(url, headers=headers) as answer:
                         return answer.status
 
-                refused = [
+                refused_statuses = [
                     await ask(page),
                     await ask(f"{page}?token=guess"),
                     await ask(address, Host="elsewhere.example"),
                     await ask(address, Origin="http://elsewhere.example"),
                 ]
-                admitted = await ask(address)
+                admitted_status = await ask(address)
         finally:
             process.terminate()
             await process.wait()
-    return refused == [403] * len(refused) and admitted == 200, (
-        f"without the token, by a guess and from other sites the answers were {', '.join(map(str, refused))}; "
-        f"with the token {admitted}"
+    return refused_statuses == [403] * len(refused_statuses) and admitted_status == 200, (
+        f"without the token, by a guess and from other sites the answers were {', '.join(map(str, refused_statuses))}; "
+        f"with the token {admitted_status}"
     )
 
 
@@ -168,15 +174,15 @@ def _try_foreign_user() -> tuple[bool | None, str]:
         path = server.addresses.docker_host.removeprefix("unix://")
         port = int(server.addresses.pd["pd0"].rpartition(":")[2])
         modes = [stat.S_IMODE(os.stat(place).st_mode) for place in (path, os.path.dirname(path))]
-        own = foreign_user.ask_cluster(path, port)
+        own_status = foreign_user.ask_cluster(path, port)
         foreign = _ask_as_foreign_user(path, port)
-    is_sound = own == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
+    is_sound = own_status == [foreign_user.ANSWERED] * 2 and not any(mode & OTHERS_RIGHTS for mode in modes)
     rights = f"the socket has mode {modes[0]:04o} in a folder of {modes[1]:04o}"
     if foreign is None:
         return None if is_sound else False, f"no second user could be had, which needs root; {rights}"
     return is_sound and foreign == [foreign_user.DENIED, foreign_user.CLOSED], (
         f"the engine's socket and PD's port: {', '.join(foreign)} for user {FOREIGN_USER}; "
-        f"{', '.join(own)} for their owner; {rights}"
+        f"{', '.join(own_status)} for their owner; {rights}"
     )
 
 
@@ -185,20 +191,20 @@ def _ask_as_foreign_user(socket_path: str, port: int) -> list[str] | None:
     if os.geteuid() != 0:
         return None
     command = build_own_command(foreign_user.__name__, str(FOREIGN_USER), socket_path, str(port))
-    done = subprocess.run(
+    result = subprocess.run(
         command, env=build_own_environment(), capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=False
     )
-    if done.returncode == foreign_user.NO_OTHER_USER:
+    if result.returncode == foreign_user.NO_OTHER_USER:
         return None
-    return done.stdout.split() or [f"not started (exit code {done.returncode})"]
+    return result.stdout.split() or [f"not started (exit code {result.returncode})"]
 
 
 @contextlib.contextmanager
 def _make_home() -> Iterator[dict[str, str]]:
     """Yield the environment of a console with a data folder of its own, and without the operator's settings."""
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        own = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.path.join(folder, "none.toml")}
-        yield {**build_own_environment(), **own}
+        own_variables = {"CHAOS_CONSOLE_HOME": folder, "CHAOS_CONSOLE_CONFIG": os.path.join(folder, "none.toml")}
+        yield {**build_own_environment(), **own_variables}
 
 
 # Each returns whether the console withstood the attack (None: it cannot be tried here), and one sentence about what

@@ -53,25 +53,25 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
 
     if scripted:
         os.environ["ANTHROPIC_API_KEY"] = "nobody-asks-for-it"  # the stand-in on the loopback accepts any key
-    chosen = [w for w in load_worlds(group) if w.quick or not quick]
-    scored = score_advisor(chosen, build_options().settings, answer_from_facts if scripted else None)
-    right = sum(s.right for s in scored)
-    passed = sum(s.right for s in scored) >= MIN_CORRECT_SHARE * len(scored)
+    chosen_worlds = [w for w in load_worlds(group) if w.quick or not quick]
+    scored_answers = score_advisor(chosen_worlds, build_options().settings, answer_from_facts if scripted else None)
+    right = sum(s.right for s in scored_answers)
+    passed = sum(s.right for s in scored_answers) >= MIN_CORRECT_SHARE * len(scored_answers)
     if as_json:
         emit_json(
             {
                 "right": right,
-                "questions": len(scored),
+                "questions": len(scored_answers),
                 "floor": MIN_CORRECT_SHARE,
-                "answers": [asdict(s) for s in scored],
+                "answers": [asdict(s) for s in scored_answers],
             }
         )
     else:
-        wrong = [(s.world, s.asks, "; ".join(s.wrong)) for s in scored if not s.right]
+        wrong = [(s.world, s.asks, "; ".join(s.wrong)) for s in scored_answers if not s.right]
         if wrong and group != HELD_OUT_GROUP:  # who sees them would fit the answers to them
             print_table(wrong, ("world", "question", "wrong"))
-        authors = Counter(s.author for s in scored)
-        click.echo(f"{right} of {len(scored)} right, answered by {', '.join(authors)}")
+        authors = Counter(s.author for s in scored_answers)
+        click.echo(f"{right} of {len(scored_answers)} right, answered by {', '.join(authors)}")
     return ExitCode.OK if passed else ExitCode.CHECK_FAILED
 
 
@@ -99,8 +99,10 @@ def _find_scenario(name: str) -> Scenario:
     by_number = {str(s.number): s for s in by_id.values()}
     scenario = by_id.get(name) or by_number.get(name)
     if scenario is None:
-        near = find_nearest(name, by_id)
-        raise CommandError(f"no scenario {name!r}" + (f"; did you mean {near!r}?" if near else ""), ExitCode.USAGE)
+        nearest_name = find_nearest(name, by_id)
+        raise CommandError(
+            f"no scenario {name!r}" + (f"; did you mean {nearest_name!r}?" if nearest_name else ""), ExitCode.USAGE
+        )
     return scenario
 
 
@@ -108,13 +110,13 @@ def _find_scenario(name: str) -> Scenario:
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
 def list_scenarios(as_json: bool) -> int:
     """List the scenarios."""
-    catalogued = _load_scenarios().values()
+    scenarios = _load_scenarios().values()
     if as_json:
-        emit_json([{**asdict(s), "not_checkable": _explain_not_checkable(s)} for s in catalogued])
+        emit_json([{**asdict(s), "not_checkable": _explain_not_checkable(s)} for s in scenarios])
         return ExitCode.OK
     rows = [
         (s.number, s.id, s.name, s.where, "not checkable" if _explain_not_checkable(s) else "checkable")
-        for s in catalogued
+        for s in scenarios
     ]
     print_table(rows, ("no", "id", "name", "injectable", "check"))
     return ExitCode.OK
@@ -134,9 +136,13 @@ def show_scenario(id_: str, as_json: bool) -> int:
             f"{s.number}. {s.name} ({s.id})\n   {s.reason}; it is tried on the loopback\n\nWhat to do\n   {s.action}"
         )
         return ExitCode.OK
-    where = {"live": "can be injected live", "simulated": "simulated only", "neither": "cannot be injected"}[s.where]
+    availability_words = {
+        "live": "can be injected live",
+        "simulated": "simulated only",
+        "neither": "cannot be injected",
+    }[s.where]
     click.echo(f"{s.number}. {s.name} ({s.id})")
-    click.echo(f"   {where}{': ' + s.reason if s.reason else ''}")
+    click.echo(f"   {availability_words}{': ' + s.reason if s.reason else ''}")
     click.echo(f"   correct diagnosis: {' or '.join(s.answer.faults) or '-'}, component {s.answer.component}")
     if s.not_checkable:
         explanation = (
@@ -181,11 +187,11 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
     from console.extras.assessment.trial import run_trials
     from console.sim.evaluate import harness
 
-    chosen = list(_load_scenarios().values()) if id_ == "all" else [_find_scenario(id_)]
+    chosen_scenarios = list(_load_scenarios().values()) if id_ == "all" else [_find_scenario(id_)]
     mode = "data-plane" if blind else "host-aware"
     try:
-        with show_progress("failure modes", len(chosen)) as report_progress:
-            verdicts = run_trials(chosen, seed, mode, lambda done, *_: report_progress(done))
+        with show_progress("failure modes", len(chosen_scenarios)) as report_progress:
+            verdicts = run_trials(chosen_scenarios, seed, mode, lambda done, *_: report_progress(done))
     except harness.FlightError as broken:
         raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
     _save_results(seed, mode, verdicts)

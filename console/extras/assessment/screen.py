@@ -64,8 +64,8 @@ class TrialList(Listing):
         return line(("Failure modes", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        counted = [(r, sum(e.result is r for e in self.entries)) for r in TrialOutcome]
-        return line((", ".join(f"{n} {r.value}" for r, n in counted if n), "dim"))
+        counts = [(r, sum(e.result is r for e in self.entries)) for r in TrialOutcome]
+        return line((", ".join(f"{n} {r.value}" for r, n in counts if n), "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
@@ -126,16 +126,16 @@ class TrialScreen(LoadedScreen):
         self._show_entries((), problem)
 
     def _show_entries(self, entries: tuple[TrialEntry, ...], problem: str = "") -> None:
-        shown = self.query_one(TrialList)
-        if (entries, problem) != (shown.entries, shown.message):
-            shown.entries = entries
-            shown.message = problem
-            shown.rebuild()
+        listing = self.query_one(TrialList)
+        if (entries, problem) != (listing.entries, listing.message):
+            listing.entries = entries
+            listing.message = problem
+            listing.rebuild()
         self._show_selected()
 
     def _show_selected(self) -> None:
-        shown = self.query_one(TrialList)
-        self.query_one(TrialText).show_entry(next((e for e in shown.entries if e.id == shown.cursor), None))
+        listing = self.query_one(TrialList)
+        self.query_one(TrialText).show_entry(next((e for e in listing.entries if e.id == listing.cursor), None))
 
     @on(Listing.Moved)
     def _handle_move(self) -> None:

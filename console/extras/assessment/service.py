@@ -24,8 +24,8 @@ def is_critical(scenario: Scenario) -> bool:
     """Return whether the correct diagnosis is more severe than a warning, or the console itself is attacked."""
     if scenario.family == ATTACK_FAMILY:
         return True
-    named = (s for fault, s in load_signatures().items() if fault in scenario.answer.faults)
-    return any(s.adapt_to(s.when).severity == SEVERITIES[-1] for s in named)
+    named_signatures = (s for fault, s in load_signatures().items() if fault in scenario.answer.faults)
+    return any(s.adapt_to(s.when).severity == SEVERITIES[-1] for s in named_signatures)
 
 
 class TrialService:
@@ -44,10 +44,10 @@ class TrialService:
         """Return the failure modes by number, with their results. Raises UnavailableError."""
         try:
             catalogue = load_scenarios()
-            kept = await trials.list_results(self._db, MAX_RESULTS) if self._db is not None else {}
+            stored_results = await trials.list_results(self._db, MAX_RESULTS) if self._db is not None else {}
         except (ScenarioError, StorageError) as error:
             raise UnavailableError(str(error)) from error
-        return tuple(self._build_entry(s, kept.get(s.id, [])) for s in catalogue.values())
+        return tuple(self._build_entry(s, stored_results.get(s.id, [])) for s in catalogue.values())
 
     def _build_entry(self, s: Scenario, results: list[trials.TrialResult]) -> TrialEntry:
         past = [TrialOutcome(t.result) for t in results]

@@ -72,10 +72,10 @@ class _Stage:
     def alarms(self) -> list[str]:
         """The incidents that would alert somebody."""
         grave = SEVERITIES.index("warning")
-        sure = [
+        confirmed_incidents = [
             j for j in self.session.diagnosed if j.incident.sure and SEVERITIES.index(j.diagnosis.severity) >= grave
         ]
-        return [f"{j.diagnosis.fault} of {j.diagnosis.component}" for j in sure]
+        return [f"{j.diagnosis.fault} of {j.diagnosis.component}" for j in confirmed_incidents]
 
 
 async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
@@ -86,12 +86,14 @@ async def _check_memory_tight(stage: _Stage) -> SpecialCheckResult:
     stage.world.calls.update(hit, {"memory": limit, "memory_swap": limit})
     await stage.wait(SETTLE_S)
     instances = stage.session.view().cluster.instances
-    used = {
+    memory_shares = {
         n: b.stats.mem / b.stats.mem_limit for n, b in instances.items() if b.stats is not None and b.stats.mem_limit
     }
-    near = [n for n, share in used.items() if share >= MIN_MEMORY_SHARE]
-    observation = f"{hit.service} uses {used.get(hit.service, 0):.0%} of its memory limit and runs; no other is near it"
-    return _build_result(near == [hit.service], observation, stage)
+    near_limit = [n for n, share in memory_shares.items() if share >= MIN_MEMORY_SHARE]
+    observation = (
+        f"{hit.service} uses {memory_shares.get(hit.service, 0):.0%} of its memory limit and runs; no other is near it"
+    )
+    return _build_result(near_limit == [hit.service], observation, stage)
 
 
 async def _check_unbalanced_leaders(stage: _Stage) -> SpecialCheckResult:
@@ -127,14 +129,14 @@ async def _check_client_dns(stage: _Stage) -> SpecialCheckResult:
     while not stage.is_diagnosed(FaultWord.DNS) and stage.session.now() - began < DNS_TIMEOUT_S:
         await stage.wait(1.0)
     after = stage.session.now() - began
-    named = stage.is_diagnosed(FaultWord.DNS)
+    is_named = stage.is_diagnosed(FaultWord.DNS)
     outcome = (
         f"dns {after:.0f} s after the client had to reconnect"
-        if named
+        if is_named
         else f"not diagnosed within {DNS_TIMEOUT_S:.0f} s"
     )
     return SpecialCheckResult(
-        quiet and named, f"{'silent' if quiet else 'an alarm'} while old connections are open; {outcome}"
+        quiet and is_named, f"{'silent' if quiet else 'an alarm'} while old connections are open; {outcome}"
     )
 
 
@@ -214,9 +216,10 @@ def run_trials(
     Args:
         mode: Data-plane or host-aware.
     """
-    simulated = [s for s in chosen if not s.not_checkable]
+    simulated_scenarios = [s for s in chosen if not s.not_checkable]
     cases = [
-        eval_case.build_case(s, s.stage.severities[-1], s.stage.loads[0], seed * 1000 + s.number) for s in simulated
+        eval_case.build_case(s, s.stage.severities[-1], s.stage.loads[0], seed * 1000 + s.number)
+        for s in simulated_scenarios
     ]
     rows = {f.case.name: score_flight(f, mode) for f in harness.run_flights(cases, progress=progress)}
     return [_build_verdict(s, rows.get(s.id), seed) for s in chosen]
@@ -240,9 +243,9 @@ def _evaluate_flight(flown: FlightScore) -> tuple[TrialOutcome, str]:
     if flown.wanted and flown.detected is None:
         wrong.append("nothing was detected")
     elif flown.wanted and not flown.right:
-        diagnosed = f"{flown.said} {flown.said_component}"
-        injected = f"{'/'.join(flown.wanted)} {flown.component}"
-        wrong.append(f"diagnosed {diagnosed}, it was {injected}")
+        diagnosed_text = f"{flown.said} {flown.said_component}"
+        injected_text = f"{'/'.join(flown.wanted)} {flown.component}"
+        wrong.append(f"diagnosed {diagnosed_text}, it was {injected_text}")
     wrong += [f"false alarm {n}" for n in flown.needless]
     if wrong:
         return TrialOutcome.FAILED, "; ".join(wrong)

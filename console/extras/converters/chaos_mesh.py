@@ -52,17 +52,17 @@ def read_choice(spec: ForeignFields) -> TargetChoice:
     if mode == "fixed":
         return replace(choice, count=int(value))
     if choice.role is Role.STORE and not choice.pods:
-        there = "is rounded up" if mode == "fixed-percent" else "is the limit of a random share"
-        spec.report("value", f"{value:g} % {there} there; here it is a fixed share, rounded down")
+        mode_text = "is rounded up" if mode == "fixed-percent" else "is the limit of a random share"
+        spec.report("value", f"{value:g} % {mode_text} there; here it is a fixed share, rounded down")
     return replace(choice, percent=value)
 
 
 def _list_conditions(selector: ForeignFields) -> list[PodCondition]:
     """Return the conditions of a selector. If it names pods, Chaos Mesh reads none of its other fields."""
     pods = selector.open_fields("pods")
-    if named := [str(name) for namespace in pods for name in read_list(pods.data[namespace])]:
+    if named_pods := [str(name) for namespace in pods for name in read_list(pods.data[namespace])]:
         selector.report("pods", f"{', '.join(map(str, pods))}: {CHOOSE_NAMESPACE}")
-        return [PodCondition(selector, "pods", POD_NAME_KEY, named)]
+        return [PodCondition(selector, "pods", POD_NAME_KEY, named_pods)]
     conditions = []
     for labels in (selector.open_fields("labelSelectors"), selector.open_fields("fieldSelectors")):
         conditions += [PodCondition(labels, key, str(key), [str(labels.get_value(key))]) for key in labels]
@@ -166,18 +166,24 @@ _NETWORK_CONVERTERS: dict[str, Callable[[ForeignFault, ForeignFields], None]] = 
 def _convert_partition(fault: ForeignFault) -> None:
     """Add the cut between the two sides that the object names; the console knows it by their roles."""
     spec = fault.fields
-    own = fault.choice
+    own_choice = fault.choice
     direction = spec.get_word("direction", _DIRECTIONS, "to")
     target = spec.open_fields("target")
-    others = read_choice(ForeignFields(FieldLedger(), target.place, target.data))  # only a look: it may not be used
-    is_reversed = (own.role, others.role) not in _CUT_BY_ROLES and own.count == 0 and not own.pods
-    kind = _CUT_BY_ROLES.get((others.role, own.role) if is_reversed else (own.role, others.role))
+    other_choice = read_choice(
+        ForeignFields(FieldLedger(), target.place, target.data)
+    )  # only a look: it may not be used
+    is_reversed = (
+        (own_choice.role, other_choice.role) not in _CUT_BY_ROLES and own_choice.count == 0 and not own_choice.pods
+    )
+    kind = _CUT_BY_ROLES.get(
+        (other_choice.role, own_choice.role) if is_reversed else (own_choice.role, other_choice.role)
+    )
     if kind is None:
         for name in filter(spec.has_value, ("target", "externalTargets")):
             spec.report_value(name, "the target is cut off from everybody")
     elif is_reversed:
         fault = replace(fault, choice=read_choice(target))
-    elif (others := read_choice(target)).count or others.pods:
+    elif (other_choice := read_choice(target)).count or other_choice.pods:
         spec.report_value("target", "the target is cut off from all of that role, whatever `mode` and names choose")
     if kind is FaultWord.ISOLATE_PEERS and direction != "both":
         fault.convert_to(FaultWord.ONE_WAY, direction=_DIRECTIONS.index(direction))
@@ -261,17 +267,17 @@ def _add_schedule(conversion: Conversion, spec: ForeignFields, deadline_s: float
         every_s = parse_quantity(text.removeprefix(_INTERVAL_PREFIX), "s") if text.startswith(_INTERVAL_PREFIX) else 0.0
     except ValueError:
         every_s = 0.0
-    embedded = _open_embedded(spec, kind)
-    kills = kind == "PodChaos" and embedded.data.get("action") != "pod-failure" and can_repeat_kill(every_s)
+    embedded_spec = _open_embedded(spec, kind)
+    kills = kind == "PodChaos" and embedded_spec.data.get("action") != "pod-failure" and can_repeat_kill(every_s)
     if not kills:
         spec.report("schedule", f"{text!r}: {RUNS_ONCE}")
     elif deadline_s is None:
         deadline_s = DEFAULT_DURATION_S
         spec.report("schedule", f"{text!r} has no end there; here it ends after {deadline_s:g} s")
     if kind == "Workflow":
-        _Workflow(conversion, embedded).add_faults(deadline_s)
+        _Workflow(conversion, embedded_spec).add_faults(deadline_s)
     else:
-        add_chaos(conversion, kind, embedded, deadline_s, every_s if kills else 0.0)
+        add_chaos(conversion, kind, embedded_spec, deadline_s, every_s if kills else 0.0)
     spec.ignore("historyLimit", "startingDeadlineSeconds")
 
 
@@ -324,10 +330,10 @@ class _Workflow:
         elif kind == "Schedule":
             _add_schedule(self._conversion, template.open_fields("schedule"), deadline_s)
         else:
-            embedded = _open_embedded(template, kind)
-            if own_s is None and str(embedded.data.get("action")).endswith("-kill"):
+            embedded_spec = _open_embedded(template, kind)
+            if own_s is None and str(embedded_spec.data.get("action")).endswith("-kill"):
                 deadline_s = None  # a kill without a deadline of its own is over at once
-            lasts_s = add_chaos(self._conversion, kind, embedded, deadline_s) or 0.0
+            lasts_s = add_chaos(self._conversion, kind, embedded_spec, deadline_s) or 0.0
             if own_s is None:
                 return lasts_s
             self._conversion.pause_s += (deadline_s or 0.0) - lasts_s

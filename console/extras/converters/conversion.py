@@ -71,15 +71,15 @@ class Conversion:
             fields.report(fields.find_name(duration_s), message)
         elif duration_s < 1:
             fields.report("", f"a duration of {duration_s:g} s is too short; 1 s instead")
-        allowed = {}
+        allowed_params = {}
         for parameter in fault.params:
             if (value := params.get(parameter.name)) is not None:
-                allowed[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
+                allowed_params[parameter.name] = nearest = min(parameter.high, max(parameter.low, value))
                 if explanation := parameter.check(value):
                     fields.report(fields.find_name(value), f"{explanation}; {nearest:g} instead")
         name = f"{kind}-{len(self.faults) + 1}"
         duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
-        self.faults.append(ConvertedFault(name, str(kind), target, duration_s, allowed, self.pause_s))
+        self.faults.append(ConvertedFault(name, str(kind), target, duration_s, allowed_params, self.pause_s))
         self.pause_s = 0.0
 
     def build_experiment(self, tool: str) -> dict[str, Any]:
@@ -174,5 +174,5 @@ def can_repeat_kill(every_s: float) -> bool:
 
 def _simplify(number: float) -> float:
     """Return a whole number as such: `30` reads better in a file than `30.0`."""
-    rounded = round(number, 3)
-    return int(rounded) if rounded == int(rounded) else rounded
+    rounded_number = round(number, 3)
+    return int(rounded_number) if rounded_number == int(rounded_number) else rounded_number

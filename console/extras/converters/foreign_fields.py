@@ -100,9 +100,9 @@ class FieldLedger:
 
     def add_difference(self, place: FieldPlace, label: str, message: str) -> None:
         """Add what is different about a field, which the line calls `label`."""
-        where = place.document.locate_field(place.path)
-        line = clean_line(f"{where}: {label}: {message}" if label else f"{where}: {message}", 500)
-        self._lines.add((int(where.rpartition(":")[2]), line))
+        location = place.document.locate_field(place.path)
+        line = clean_line(f"{location}: {label}: {message}" if label else f"{location}: {message}", 500)
+        self._lines.add((int(location.rpartition(":")[2]), line))
 
     def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
         """Add a difference for each field in a value that no converter has accounted for."""
@@ -123,8 +123,8 @@ class FieldLedger:
     def list_lines(self) -> list[str]:
         """Return the differences in the order of the file."""
         lines = [line for _, line in sorted(self._lines)]
-        more = len(lines) - MAX_DIFFERENCES
-        return [*lines[:MAX_DIFFERENCES], f"and {more:,} more differences"] if more > 0 else lines
+        hidden_count = len(lines) - MAX_DIFFERENCES
+        return [*lines[:MAX_DIFFERENCES], f"and {hidden_count:,} more differences"] if hidden_count > 0 else lines
 
 
 class ForeignFields:

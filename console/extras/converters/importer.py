@@ -63,7 +63,7 @@ def convert_documents(documents: Sequence[FileDocument]) -> tuple[str, Sequence[
         )
         ledger.add_difference(FieldPlace(documents[0], ""), "", message)
     source = documents[0].source
-    names = ", ".join(dict.fromkeys(found for d in documents if (found := describe_content(d.data))))
+    names = ", ".join(dict.fromkeys(description for d in documents if (description := describe_content(d.data))))
     lines = ledger.list_lines()
     if not conversion.faults:
         return "", lines
@@ -124,11 +124,12 @@ def _refuse_unknown_content(documents: Sequence[FileDocument]) -> None:
         return
     kinds = dict.fromkeys(f"{data['kind']} ({data.get('apiVersion')})" for data in contents if "kind" in data)
     fields = ", ".join(str(name) for data in contents for name in data) or "none"
-    found = (
+    description = (
         f"the kind {', '.join(kinds)}" if kinds else f"a file without `method` (its fields: {clean_line(fields, 100)})"
     )
     raise ReadingError(
-        f"{documents[0].source}: {clean_line(found, 300)} cannot be converted; files of Chaos Toolkit, Chaos Mesh, "
+        f"{documents[0].source}: {clean_line(description, 300)} cannot be converted; "
+        "files of Chaos Toolkit, Chaos Mesh, "
         "LitmusChaos and Toxiproxy can. Save an object that is embedded in another as a file of its own"
     )
 
@@ -165,10 +166,10 @@ def convert_experiment(document: ExperimentDocument) -> str:
 
 
 def _guess_fields(data: dict[str, Any]) -> dict[str, Any]:
-    listed = data.get("rollbacks")
-    activities = listed if isinstance(listed, list) else []
-    named = [each.get("name") or each.get("ref") for each in activities if isinstance(each, dict)]
-    rollbacks = [str(name) for name in named if name]
+    listed_rollbacks = data.get("rollbacks")
+    activities = listed_rollbacks if isinstance(listed_rollbacks, list) else []
+    activity_names = [each.get("name") or each.get("ref") for each in activities if isinstance(each, dict)]
+    rollbacks = [str(name) for name in activity_names if name]
     hypothesis = data.get("steady-state-hypothesis")
     title = hypothesis.get("title") if isinstance(hypothesis, dict) else None
     return {

@@ -49,13 +49,13 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
             engines.append(spec.open_fields("engineTemplateSpec"))
         else:
             thing.leave_out(f"{kind} is left out: it describes no fault")
-    used = set()
+    used_names = set()
     for engine in engines:
         engine.ignore(*_RUNNER_FIELDS)
         for experiment in engine.open_list("experiments"):
             name = experiment.get_text("name")
             attributes = experiment.open_fields("spec")
-            used.add(name)
+            used_names.add(name)
             defaults = [definitions[name]] if name in definitions else []
             _add_experiment(conversion, name, _read_variables(*defaults, attributes.open_fields("components")), engine)
             for probe in attributes.open_list("probe"):
@@ -63,7 +63,7 @@ def convert_litmus(conversion: Conversion, objects: Sequence[ForeignFields]) -> 
     for name, definition in definitions.items():
         if not engines:
             _add_experiment(conversion, name, _read_variables(definition), None)
-        elif name not in used:
+        elif name not in used_names:
             definition.leave_out(f"{name} is left out: no engine of the file runs it")
 
 

@@ -119,11 +119,11 @@ def _are_role_names(condition: PodCondition) -> bool:
 
 def _read_values(condition: PodCondition) -> list[str]:
     """Return the pods that a condition names, and note values that name no component or only hint at a role."""
-    known = [value for value in condition.values if guess_role(value)]
-    if others := [value for value in condition.values if value not in known]:
-        condition.report(f"names {', '.join(others)}, which is no part of a TiKV cluster and is left out")
-    if condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, known)):
-        return known
+    known_values = [value for value in condition.values if guess_role(value)]
+    if unknown_values := [value for value in condition.values if value not in known_values]:
+        condition.report(f"names {', '.join(unknown_values)}, which is no part of a TiKV cluster and is left out")
+    if condition.key in _NAME_KEYS and all(map(_POD_NAME.fullmatch, known_values)):
+        return known_values
     if condition.key in _NAME_KEYS or not _are_role_names(condition):
         condition.report(f"is taken for a role by its words: {BY_ROLE}")
     return []
@@ -159,10 +159,10 @@ def choose_selector(fields: ForeignFields, kind: str, choice: TargetChoice) -> s
             return several
     else:
         several = f"{one}:{choice.count}" if choice.count and not choice.percent else _ALL_BY_ROLE[role]
-    wanted = f"{choice.percent:g} %" if choice.percent else choice.count or "all"
+    wanted_count = f"{choice.percent:g} %" if choice.percent else choice.count or "all"
     fields.report(
         field,
-        f"the experiment begins with one target instead of {wanted}; once that is confirmed, write "
+        f"the experiment begins with one target instead of {wanted_count}; once that is confirmed, write "
         f"`target: {several}`, raise `max_targets` and run it with `--limit`",
     )
     return one

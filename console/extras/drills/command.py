@@ -142,8 +142,10 @@ def list_drills(as_json: bool) -> int:
         ]
         emit_json(entries)
         return ExitCode.OK
-    shown = [(r.drill.name, LEVEL_NAMES[r.drill.level], "-" if r.best is None else r.best, r.drill.title) for r in rows]
-    print_table(shown, ("drill", "level", "best", ""))
+    table_rows = [
+        (r.drill.name, LEVEL_NAMES[r.drill.level], "-" if r.best is None else r.best, r.drill.title) for r in rows
+    ]
+    print_table(table_rows, ("drill", "level", "best", ""))
     next_drill = choose_next_drill(attempts, load_drills(), now)
     click.echo(
         f"\nnext: chaos-console drill run {next_drill}" if next_drill else "\nall passed; come back in some days"
@@ -166,8 +168,8 @@ def run_drill(name: str | None, seed: int | None, scripted: bool, as_json: bool)
     if name is not None and name.isdecimal() and 0 < int(name) <= len(load_drills()):
         name = list(load_drills())[int(name) - 1]
     if name == "all" or scripted:
-        chosen = list(load_drills()) if name in (None, "all") else [name]
-        return _run_scripted([n for n in chosen if n is not None], 1 if seed is None else seed, as_json)
+        chosen_names = list(load_drills()) if name in (None, "all") else [name]
+        return _run_scripted([n for n in chosen_names if n is not None], 1 if seed is None else seed, as_json)
     name = (
         name or choose_next_drill(_list_attempts(_read_user()), load_drills(), time.time()) or next(iter(load_drills()))
     )
@@ -300,7 +302,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
         if as_json:
             emit_json([asdict(row) for row in learners])
         else:
-            shown = [
+            table_rows = [
                 (
                     r.who,
                     r.passed,
@@ -311,7 +313,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
                 )
                 for r in learners
             ]
-            print_table(shown, ("who", "passed", "levels", "points", "tries", "still known"))
+            print_table(table_rows, ("who", "passed", "levels", "points", "tries", "still known"))
         return ExitCode.OK
     attempts = _list_attempts(_read_user())
     rows = list_progress(attempts, load_drills(), now)
@@ -374,13 +376,15 @@ def write_certificate(level: str | None, path: Path | None) -> int:
             f"a level is finished when each of its drills was passed (you have: {finished_levels})",
             ExitCode.CHECK_FAILED,
         )
-    chosen = numbers[level] if level is not None else levels[-1]
-    text = learning_path.build_page(user, chosen, attempts, load_drills(), time.time())
+    chosen_level = numbers[level] if level is not None else levels[-1]
+    text = learning_path.build_page(user, chosen_level, attempts, load_drills(), time.time())
     try:
-        written = run_async(
-            query_database(lambda db: learning_path.write_certificate(db, build_options().home, user, text, chosen))
+        certificate = run_async(
+            query_database(
+                lambda db: learning_path.write_certificate(db, build_options().home, user, text, chosen_level)
+            )
         )
     except (StorageError, OSError, ValueError) as error:
         raise CommandError(f"the certificate cannot be written: {error}", ExitCode.NOT_RUN) from error
-    click.echo(str(written))
+    click.echo(str(certificate))
     return ExitCode.OK

@@ -125,21 +125,25 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
         points_by_part = ANSWER_POINTS
     else:
         points_by_part = ANSWER_AND_TASK_POINTS
-    found = {} if not drill.faults else _evaluate_answer(drill, answer, truth)
+    shares_by_part = {} if not drill.faults else _evaluate_answer(drill, answer, truth)
     if task is not None:
-        found["deed"] = (task.share, task.message)
-    decisive_parts = {part for part in ("kind", "place", "deed") if part in found}
+        shares_by_part["deed"] = (task.share, task.message)
+    decisive_parts = {part for part in ("kind", "place", "deed") if part in shares_by_part}
     time_limit_s = drill.minutes * 60
-    found["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f} s of {time_limit_s:.0f}")
-    all_correct = all(found[part][0] for part in decisive_parts)  # the other parts count only if these are correct
-    counted = {
+    shares_by_part["time"] = (max(0.0, 1 - answer.after / time_limit_s), f"{answer.after:.0f} s of {time_limit_s:.0f}")
+    all_correct = all(
+        shares_by_part[part][0] for part in decisive_parts
+    )  # the other parts count only if these are correct
+    counted_shares = {
         part: share
-        for part, (share, _) in found.items()
+        for part, (share, _) in shares_by_part.items()
         if part in points_by_part and (all_correct or part in decisive_parts)
     }
-    points = sum(round(points_by_part[part] * share) for part, share in counted.items())
+    points = sum(round(points_by_part[part] * share) for part, share in counted_shares.items())
     lines = [
-        f"{_LABEL_BY_PART.get(part, part)}: {message}" for part, (_, message) in found.items() if part in points_by_part
+        f"{_LABEL_BY_PART.get(part, part)}: {message}"
+        for part, (_, message) in shares_by_part.items()
+        if part in points_by_part
     ]
     hints = [f"hints: {answer.hints}, {HINT_PRICE} points each"] if answer.hints else []
     return Score(max(0, points - HINT_PRICE * answer.hints), (*lines, *hints))
@@ -148,15 +152,15 @@ def evaluate_drill(drill: Drill, answer: DrillAnswer, truth: Truth, task: TaskRe
 def _evaluate_answer(drill: Drill, answer: DrillAnswer, truth: Truth) -> dict[str, tuple[float, str]]:
     kind = any(answer.fault == f or (f != NO_FAULT and is_correct_diagnosis(answer.fault, f)) for f in drill.faults)
     place = answer.component in truth.components if truth.components else not answer.component
-    found = {
+    shares_by_part = {
         "kind": (float(kind), "right" if kind else f"it was {' or '.join(drill.faults)}"),
         "place": (float(place), "right" if place else f"it was {_join_components(truth.components)}"),
         "since": _evaluate_onset(answer, truth),
     }
     for part, text, words in (("evidence", answer.evidence, drill.evidence), ("action", answer.action, drill.action)):
         if words:
-            found[part] = _evaluate_words(text, words)
-    return found
+            shares_by_part[part] = _evaluate_words(text, words)
+    return shares_by_part
 
 
 def _evaluate_onset(answer: DrillAnswer, truth: Truth) -> tuple[float, str]:
@@ -214,7 +218,7 @@ class TaskWatch:
         self._checked_at = view.now
         if is_console_delayed(view.cluster):
             self.due += step  # the learner does not lose time to a busy machine
-        late = view.now - self.due > self._task.within
+        is_late = view.now - self.due > self._task.within
         evaluates = {
             "repair": self._evaluate_repair,
             "abort": self._evaluate_abort,
@@ -222,7 +226,7 @@ class TaskWatch:
             "refute": self._evaluate_refutation,
         }
         self.result = evaluates[self._task.does](view)
-        if self.result is None and late:
+        if self.result is None and is_late:
             self.result = TaskResult(0.0, f"not done within {self._task.within:.0f} s")
 
     def _format_duration(self, view: View) -> str:
@@ -235,9 +239,9 @@ class TaskWatch:
         self._well_since = view.now if self._well_since is None else self._well_since
         if view.now - self._well_since < MIN_HEALTHY_S:
             return None
-        restarted = [n for n, box in view.cluster.instances.items() if box.started > self._started.get(n, 0)]
-        if restarted:
-            return TaskResult(0.25, f"healthy again, but {', '.join(restarted)} was restarted needlessly")
+        restarted_components = [n for n, box in view.cluster.instances.items() if box.started > self._started.get(n, 0)]
+        if restarted_components:
+            return TaskResult(0.25, f"healthy again, but {', '.join(restarted_components)} was restarted needlessly")
         return TaskResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
 
     def _evaluate_abort(self, view: View) -> TaskResult | None:

@@ -73,9 +73,9 @@ class HiddenEvents:
             chance = Random(f"drill/{self.seed}/{self.drill.name}/{self._played}")
 
             def play_event(world: World, event: Any = event, chance: Random = chance) -> frozenset[str]:
-                chosen = choose_targets(world, event.target, chance)
-                self._reverts.append(ACT_BY_NAME[event.act](world, chosen, event.severity))
-                return frozenset(c.service for c in chosen)
+                chosen_targets = choose_targets(world, event.target, chance)
+                self._reverts.append(ACT_BY_NAME[event.act](world, chosen_targets, event.severity))
+                return frozenset(c.service for c in chosen_targets)
 
             hit = self.run_in_world(play_event)
             if event.asked:

@@ -154,5 +154,5 @@ def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list
 
 def _measure_retention(attempts: Sequence[Attempt]) -> float | None:
     """Return the share of drills that were passed again after days, or None if none was repeated."""
-    repeated = [a.passed for a in list_repeats(attempts)]
-    return sum(repeated) / len(repeated) if repeated else None
+    repeat_results = [a.passed for a in list_repeats(attempts)]
+    return sum(repeat_results) / len(repeat_results) if repeat_results else None

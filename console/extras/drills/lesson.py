@@ -167,10 +167,10 @@ class Lesson:
 
     async def _inject_due(self, passed: float) -> None:
         """Inject the due faults of a colleague, from this console."""
-        done = len(self._session.view().injections)
+        injection_count = len(self._session.view().injections)
         due = [e for e in self._drill.event if e.injected and e.at <= passed]
-        if len(due) > done and self._session.live is not None:
-            event = due[done]
+        if len(due) > injection_count and self._session.live is not None:
+            event = due[injection_count]
             await self._session.live.inject(InjectionRequest(event.act, event.target, duration_s=COLLEAGUE_FAULT_S))
 
     @property
@@ -182,9 +182,9 @@ class Lesson:
     @property
     def _complete(self) -> bool:
         """Whether the learner has done everything that the drill asks for."""
-        answered = self._answer is not None or not self._drill.faults
-        done = self._task_watch is None or self._task_watch.result is not None
-        return answered and done and (self._reading is None or self._reading_result is not None)
+        is_answered = self._answer is not None or not self._drill.faults
+        is_task_done = self._task_watch is None or self._task_watch.result is not None
+        return is_answered and is_task_done and (self._reading is None or self._reading_result is not None)
 
     def _measure_elapsed(self) -> float:
         """Return the seconds that count for the learner: since the event, or since the question."""
@@ -203,7 +203,7 @@ class Lesson:
         """Return the state of the drill for its screen."""
         drill = self._drill
         score = self.score
-        asked = bool(self.began is not None or not drill.event)
+        is_asked = bool(self.began is not None or not drill.event)
         asks: tuple[str, ...]
         if self._wants_repair:
             asks = ("repair",)
@@ -217,7 +217,7 @@ class Lesson:
             level=LEVEL_NAMES[drill.level],
             goal=drill.goal,
             ends=self._session.now() + drill.minutes * 60 - self._measure_elapsed()
-            if asked and score is None
+            if is_asked and score is None
             else None,
             hints=tuple(self._hints),
             left=len(drill.hints) - len(self._hints),

@@ -56,8 +56,8 @@ class FieldPrompt(Prompt):
         return line(("enter", "key"), (" keep", "dim"), (" · ", "faint"), ("esc", "key"), (" cancel", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
-        fitting = [Row(line((c, "strong")), c) for c in self.choices if self.input.value.lower() in c]
-        return fitting or [Row(line((self.hint, "dim")))]
+        fitting_rows = [Row(line((c, "strong")), c) for c in self.choices if self.input.value.lower() in c]
+        return fitting_rows or [Row(line((self.hint, "dim")))]
 
     def on_input_changed(self) -> None:
         self.refresh_content()
@@ -71,8 +71,8 @@ class FieldPrompt(Prompt):
             self.sheet.move_cursor(moves[event.key])
 
     async def accept(self) -> None:
-        typed = self.input.value.strip()
-        text = typed if typed in self.choices or not self.sheet.cursor else self.sheet.cursor
+        typed_text = self.input.value.strip()
+        text = typed_text if typed_text in self.choices or not self.sheet.cursor else self.sheet.cursor
         self.close()
         self.host.post_message(FieldFilled(self.field_name, text))
 
@@ -123,9 +123,10 @@ class DrillQuestion(Listing):
             return line((f"{sheet.points} points", "strong"))
         if sheet.ends is None:
             return line((f"{sheet.level} · nothing has happened yet", "dim"))
-        left = max(0.0, sheet.ends - self.view.now)
+        remaining_s = max(0.0, sheet.ends - self.view.now)
         return line(
-            (f"{sheet.level} · ", "dim"), (f"{format_clock(left)} left", "warn" if left < LITTLE_TIME_S else "strong")
+            (f"{sheet.level} · ", "dim"),
+            (f"{format_clock(remaining_s)} left", "warn" if remaining_s < LITTLE_TIME_S else "strong"),
         )
 
     def build_rows(self, columns: int) -> list[Row]:
@@ -138,8 +139,8 @@ class DrillQuestion(Listing):
         for number, hint in enumerate(sheet.hints, 1):
             rows += [line((part, "info")) for part in wrap(f"Hint {number}: {hint}", columns)]
         if sheet.points is None and sheet.left:
-            more = f"{pluralize(sheet.left, 'hint')} left, {sheet.price} points each"
-            rows += [EMPTY_LINE, line(("space", "key"), (f" {more}", "dim"))]
+            hints_text = f"{pluralize(sheet.left, 'hint')} left, {sheet.price} points each"
+            rows += [EMPTY_LINE, line(("space", "key"), (f" {hints_text}", "dim"))]
         if sheet.said:
             rows += [EMPTY_LINE, *(line((part, "accent")) for part in wrap(sheet.said, columns))]
         if sheet.points is not None:
@@ -219,13 +220,15 @@ class DrillForm(Listing):
     @property
     def answer_text(self) -> str:
         """The answer in the form that `:answer` takes."""
-        given = self.filled
+        given_fields = self.filled
         for whole in ("sections", "repair"):
-            if whole in given and whole in self.open_fields:
-                return given[whole]
-        first = f"{given.get('kind', '')} {given.get('component', '')}".strip()
-        rest = [f"{name} {given[name]}" for name in ("since", "evidence", "action") if given.get(name)]
-        return "; ".join([first, *(r.replace(";", ",") for r in rest)])
+            if whole in given_fields and whole in self.open_fields:
+                return given_fields[whole]
+        first = f"{given_fields.get('kind', '')} {given_fields.get('component', '')}".strip()
+        optional_parts = [
+            f"{name} {given_fields[name]}" for name in ("since", "evidence", "action") if given_fields.get(name)
+        ]
+        return "; ".join([first, *(r.replace(";", ",") for r in optional_parts)])
 
     def action_next(self) -> None:
         """Buy the next hint."""
@@ -282,8 +285,8 @@ class DrillScreen(ConsoleScreen):
         if field == "kind":
             return ("none", *(w.value for w in FaultWord if w != FaultWord.UNKNOWN))
         cluster = self.view.cluster
-        known = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
-        return tuple(known) if field == "component" else ()
+        known_components = sorted({*cluster.stores, *cluster.members, *cluster.instances}, key=natural_sort_key)
+        return tuple(known_components) if field == "component" else ()
 
     @on(FieldFilled)
     def _fill_field(self, message: FieldFilled) -> None:

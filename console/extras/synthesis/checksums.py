@@ -30,8 +30,12 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
     """
     rows = []
     for path in files:
-        resolved = path.resolve()
-        name = str(resolved.relative_to(folder.resolve()) if resolved.is_relative_to(folder.resolve()) else resolved)
+        resolved_path = path.resolve()
+        name = str(
+            resolved_path.relative_to(folder.resolve())
+            if resolved_path.is_relative_to(folder.resolve())
+            else resolved_path
+        )
         if clean_line(name, 4096) != name or "\\" in name:
             raise ValueError(f"{clean_line(name, 200)}: a name that the list of checksums cannot hold")
         rows.append(f"{hash_file(path)}  {name}")
@@ -53,12 +57,12 @@ async def seal_session(db: Database, who: str, session: str, written: Path, summ
 
 async def find_changes(db: Database, session: str, written: Path, summary: Path, folder: Path) -> list[str]:
     """Return what has changed since the seal, one line each. Raises StorageError."""
-    sealed = await _find_seal(db, session, _resolve_path(written))
-    if sealed is None:
+    seal = await _find_seal(db, session, _resolve_path(written))
+    if seal is None:
         return [f"the audit log of this machine holds no seal of session {session} in this folder"]
-    verified = await audit.verify(db)
-    log = [f"the audit log itself: {verified.fault}"] if verified.fault else []
-    return [*_list_changes(sealed, written, summary, folder), *log]
+    verification = await audit.verify(db)
+    log = [f"the audit log itself: {verification.fault}"] if verification.fault else []
+    return [*_list_changes(seal, written, summary, folder), *log]
 
 
 def _resolve_path(path: Path) -> str:
@@ -72,8 +76,8 @@ def _list_changes(sealed: Mapping[str, object], written: Path, summary: Path, fo
     except OSError:
         rows = []
     expected += [(name, folder / name, sum_) for sum_, _, name in rows]
-    found = [(name, _check_file(path, str(sum_))) for name, path, sum_ in expected]
-    return [f"{clean_line(name, 500)}: {why}" for name, why in found if why is not None]
+    results = [(name, _check_file(path, str(sum_))) for name, path, sum_ in expected]
+    return [f"{clean_line(name, 500)}: {why}" for name, why in results if why is not None]
 
 
 def _check_file(path: Path, expected: str) -> str | None:

@@ -57,7 +57,7 @@ class Statement:
     @property
     def assertion(self) -> str:
         """The text without an introduction such as `Ann said that`."""
-        return self.text[reported.end() :] if (reported := _REPORTED_SPEECH.match(self.text)) else self.text
+        return self.text[reported_match.end() :] if (reported_match := _REPORTED_SPEECH.match(self.text)) else self.text
 
     @property
     def claim(self) -> Claim:
@@ -67,7 +67,7 @@ class Statement:
 
 def split_statements(texts: Mapping[str, str]) -> list[Statement]:
     """Split texts, by their names, into sentences; a line that begins with `Name:` gets that name as its speaker."""
-    found: list[Statement] = []
+    statements: list[Statement] = []
     for name, text in texts.items():
         speaker = name
         for number, row in enumerate(text.splitlines(), 1):
@@ -76,14 +76,14 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
             if is_open:
                 speaker = name
                 line = _OPEN_PATTERN.sub("", line)
-            elif (named := _SPEAKER_PATTERN.match(line)) is not None:
-                speaker = named[1].strip()
-                line = line[named.end() :]
+            elif (speaker_match := _SPEAKER_PATTERN.match(line)) is not None:
+                speaker = speaker_match[1].strip()
+                line = line[speaker_match.end() :]
             elif not line:
                 speaker = name
-            found += [
+            statements += [
                 Statement(
-                    reported[1] if (reported := _REPORTED_SPEECH.match(s)) else speaker,
+                    reported_match[1] if (reported_match := _REPORTED_SPEECH.match(s)) else speaker,
                     s[:MAX_SENTENCE_LENGTH],
                     f"{name}:{number}",
                     is_open or s.endswith("?"),
@@ -91,6 +91,6 @@ def split_statements(texts: Mapping[str, str]) -> list[Statement]:
                 for s in _SENTENCE_END.split(line)
                 if s.strip()
             ]
-            if len(found) >= MAX_STATEMENTS:
-                return found[:MAX_STATEMENTS]
-    return found
+            if len(statements) >= MAX_STATEMENTS:
+                return statements[:MAX_STATEMENTS]
+    return statements

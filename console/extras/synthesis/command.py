@@ -206,35 +206,35 @@ async def _write_files(
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
     from console.model.own_process import describe_operator
 
-    everything = step == "all"
+    writes_all = step == "all"
     notes = list[str]()
     if findings is not None:
         read, notes = findings
         found = steps.write_contradictions(files, material, read)
     else:
         found = steps.read_contradictions(files)
-    written = [files.contradictions] if findings is not None else []
+    written_files = [files.contradictions] if findings is not None else []
     if step == "contradictions":
-        return _build_result(files, written, found, notes)
-    if everything or step == "decision" or not files.decision.exists():
+        return _build_result(files, written_files, found, notes)
+    if writes_all or step == "decision" or not files.decision.exists():
         record = steps.write_decision(files, material, found)
-        written.append(files.decision)
+        written_files.append(files.decision)
     else:
         record = steps.read_decision(files)
-    if everything or step == "map":
+    if writes_all or step == "map":
         try:
             steps.write_map(files, record, found, material.run)
         except NotDrawnError as error:
             notes.append(str(error))
-        written += [files.fragment, files.map]
-    if everything or step in ("notarize", "summary"):
+        written_files += [files.fragment, files.map]
+    if writes_all or step in ("notarize", "summary"):
         sums = steps.notarize_files(
             files,
             _list_sealed_inputs(material) if material.inputs or material.run else steps.list_notarized_inputs(files),
         )
-        written += [files.sums, steps.write_summary(files, record, found, sums)]
+        written_files += [files.sums, steps.write_summary(files, record, found, sums)]
         await steps.seal_files(db, describe_operator(), files, record, found)
-    return _build_result(files, written, found, notes)
+    return _build_result(files, written_files, found, notes)
 
 
 def _build_result(
@@ -272,12 +272,12 @@ def _ask_local_model(material: SynthesisInput, folder: str | None) -> TextFindin
 async def _ask_language_model(material: SynthesisInput) -> TextFindings:
     settings = build_model_settings(load_settings().diagnose)
     try:
-        found = await model_reader.find_contradictions(material.statements, settings)
+        contradictions = await model_reader.find_contradictions(material.statements, settings)
     except DiagnosisError as error:
         return None, [f"texts read by rules of thumb: the model could not be asked: {error}"]
-    if found is None:
+    if contradictions is None:
         return None, [] if settings.is_available else [RULES_NOTE]
-    return found, [f"texts read by {settings.model}"]
+    return contradictions, [f"texts read by {settings.model}"]
 
 
 def _list_sealed_inputs(material: SynthesisInput) -> list[Path]:

@@ -81,13 +81,13 @@ def read_run_decision(run: StoredRun) -> tuple[list[str], list[str]]:
 
 def find_decisions(statements: Iterable[Statement]) -> list[str]:
     """Return the decisions that the texts state, in their own words."""
-    found = []
+    decisions = []
     for s in (s for s in statements if not s.is_open):
         if s.source.lower() in _DECISION_SPEAKERS:
-            found.append(s.text)
+            decisions.append(s.text)
         elif _DECISION_PATTERN.match(s.text):
-            found.append(f"{_DECISION_PATTERN.sub('', s.text)} ({s.source})")
-    return found[:50]
+            decisions.append(f"{_DECISION_PATTERN.sub('', s.text)} ({s.source})")
+    return decisions[:50]
 
 
 def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
@@ -106,8 +106,8 @@ def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
 
 def quote_text(text: str, limit: int = 120) -> str:
     """Return any text as a DOT string."""
-    escaped = clean_line(text, limit).replace("\\", "\\\\").replace('"', '\\"')
-    return f'"{escaped}"'
+    escaped_text = clean_line(text, limit).replace("\\", "\\\\").replace('"', '\\"')
+    return f'"{escaped_text}"'
 
 
 def _build_node(kind: str, name: str) -> str:
@@ -133,15 +133,18 @@ def build_fragment(decision: Decision, found: Sequence[Contradiction], run: Stor
 
 
 def _list_run_statements(run: StoredRun, end: tuple[str, str]) -> list[str]:
-    intended = run.facts.get("intended", [])
-    deviated = run.facts.get("deviated", [])
+    intended_components = run.facts.get("intended", [])
+    deviated_components = run.facts.get("deviated", [])
     cause = ("cause", run.experiment)
     incident = ("incident", f"{run.id}: {run.status}")
     lines = [_build_node(*cause), _build_node(*incident), _build_edge(incident, end, "led to")]
-    for name in dict.fromkeys([*intended, *deviated]):
+    for name in dict.fromkeys([*intended_components, *deviated_components]):
         component = ("component", name)
-        lines += [_build_node(*component), _build_edge(cause, component, "hit" if name in intended else "reached")]
-        lines.append(_build_edge(component, incident, "deviated" if name in deviated else "held"))
+        lines += [
+            _build_node(*component),
+            _build_edge(cause, component, "hit" if name in intended_components else "reached"),
+        ]
+        lines.append(_build_edge(component, incident, "deviated" if name in deviated_components else "held"))
     return lines
 
 
@@ -170,11 +173,11 @@ def draw_svg(dot: str) -> bytes:
     if program is None:
         raise NotDrawnError("not drawn: Graphviz (`dot`) is not on this machine")
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "-Tsvg"], input=dot.encode(), capture_output=True, timeout=DRAW_TIMEOUT_S, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NotDrawnError(f"not drawn: {type(error).__name__}") from error
-    if done.returncode != 0:
-        raise NotDrawnError(f"not drawn: {clean_line(done.stderr.decode(errors='replace'), 200)}")
-    return done.stdout
+    if result.returncode != 0:
+        raise NotDrawnError(f"not drawn: {clean_line(result.stderr.decode(errors='replace'), 200)}")
+    return result.stdout

@@ -28,14 +28,14 @@ def choose_pairs(claims: Sequence[Meaning], similarities: Sequence[Sequence[floa
     An inference model assumes that two sentences describe one situation, so it calls many unrelated ones contradictory.
     """
     nearest = [max((s for j, s in enumerate(row) if j != i), default=0.0) for i, row in enumerate(similarities)]
-    chosen = []
+    chosen_pairs = []
     for (i, a), (j, b) in combinations(enumerate(claims), 2):
         similarity = similarities[i][j]
         is_nearest = similarity == nearest[i] or similarities[j][i] == nearest[j]
         is_related = is_nearest and not a.content.isdisjoint(b.content)
         if similarity >= (MIN_NEAREST_SIMILARITY if is_related else MIN_SIMILARITY) and _can_contradict(a, b):
-            chosen.append((similarity, a, b))
-    return [(a, b) for _, a, b in sorted(chosen, key=lambda pair: -pair[0])]
+            chosen_pairs.append((similarity, a, b))
+    return [(a, b) for _, a, b in sorted(chosen_pairs, key=lambda pair: -pair[0])]
 
 
 def _can_contradict(a: Meaning, b: Meaning) -> bool:
@@ -55,8 +55,8 @@ def _has_two_subjects(a: Meaning, b: Meaning) -> bool:
 
 
 def _list_subject_terms(meaning: Meaning) -> list[str]:
-    found = _SUBJECT_PATTERN.match(meaning.statement.assertion)
-    return load_lexicon().list_content(found[1]) if found else []
+    match = _SUBJECT_PATTERN.match(meaning.statement.assertion)
+    return load_lexicon().list_content(match[1]) if match else []
 
 
 class SentenceClassifier(Protocol):
@@ -81,19 +81,19 @@ def find_contradictions(
         notes.append(
             f"the model read only the {MAX_EVALUATED_PAIRS} most similar of {len(pairs)} pairs; split the texts"
         )
-    found = {(c.first, c.second): c for c in text_claims.find_contradictions(statements)}
+    contradictions = {(c.first, c.second): c for c in text_claims.find_contradictions(statements)}
     label = f"local model: {evaluate.name}"
     for a, b in pairs[:MAX_EVALUATED_PAIRS]:
         texts = (a.statement.assertion, b.statement.assertion)
         key = (a.statement.claim, b.statement.claim)
         if any(evaluate.score_contradiction(*order) < MIN_CONTRADICTION_SCORE for order in (texts, texts[::-1])):
             continue
-        if key in found:
-            found[key] = replace(found[key], found_by=f"{found[key].found_by}; {label}")
+        if key in contradictions:
+            contradictions[key] = replace(contradictions[key], found_by=f"{contradictions[key].found_by}; {label}")
         else:
             contradiction = text_claims.build_contradiction(a, b, (label, "ask both for their evidence"))
-            found[key] = replace(contradiction, found_by=label)
-    return list(found.values()), notes
+            contradictions[key] = replace(contradiction, found_by=label)
+    return list(contradictions.values()), notes
 
 
 def _list_pairs(statements: Sequence[Statement], evaluate: SentenceClassifier) -> list[tuple[Meaning, Meaning]]:

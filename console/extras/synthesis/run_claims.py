@@ -41,12 +41,12 @@ def _check_hypothesis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction
     operator = Claim("operator", expected, run.source or run.experiment)
     failed = [c for c in facts.get("criteria") or () if isinstance(c, Mapping) and c.get("passed") is False]
     for criterion in failed:
-        asked = str(criterion.get("criterion"))
+        criterion_text = str(criterion.get("criterion"))
         actual = str(criterion.get("actual"))
-        report = Claim("report", f"{asked} did not hold", f"{run.folder}/report.md")
+        report = Claim("report", f"{criterion_text} did not hold", f"{run.folder}/report.md")
         proposal = f"follow the report's recommendations and run it again, or accept {actual} in the criterion"
         yield Contradiction(
-            "the hypothesis", operator, report, f"measure it: {asked}", f"it was {actual}", proposal=proposal
+            "the hypothesis", operator, report, f"measure it: {criterion_text}", f"it was {actual}", proposal=proposal
         )
     if not failed:
         report = Claim("report", run.why, f"{run.folder}/report.md")
@@ -64,10 +64,10 @@ def _read_title(run: StoredRun) -> str:
 
 def _check_control_plane(facts: RunFacts) -> Iterator[Contradiction]:
     """If PD reported nothing, it claimed that all was well."""
-    seen = facts.get("seen_s")
-    if not isinstance(seen, Mapping) or not seen or Vantage.PD.value in seen:
+    seen_s = facts.get("seen_s")
+    if not isinstance(seen_s, Mapping) or not seen_s or Vantage.PD.value in seen_s:
         return
-    first, after = min(seen.items(), key=lambda s: float(s[1]))
+    first, after = min(seen_s.items(), key=lambda s: float(s[1]))
     target = ", ".join(_read_names(facts, "intended")) or "the target"
     counted_by = _VANTAGE_NAMES.get(str(first), str(first))
     yield Contradiction(
@@ -101,14 +101,21 @@ def _check_diagnosis(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]
 
 
 def _check_radius(run: StoredRun, facts: RunFacts) -> Iterator[Contradiction]:
-    intended = _read_names(facts, "intended")
-    deviated = _read_names(facts, "deviated")
-    if beyond := [c for c in deviated if c not in intended]:
+    intended_components = _read_names(facts, "intended")
+    deviated_components = _read_names(facts, "deviated")
+    if unintended_components := [c for c in deviated_components if c not in intended_components]:
         yield Contradiction(
             "the blast radius",
-            Claim("operator", f"it affects only {', '.join(intended) or 'nothing'}", run.source or run.experiment),
-            Claim("report", f"{', '.join(beyond)} deviated too", f"{run.folder}/report.md"),
+            Claim(
+                "operator",
+                f"it affects only {', '.join(intended_components) or 'nothing'}",
+                run.source or run.experiment,
+            ),
+            Claim("report", f"{', '.join(unintended_components)} deviated too", f"{run.folder}/report.md"),
             "compare each component with its own baseline",
-            f"{len(beyond)} beyond the intended",
-            proposal=f"plan for {', '.join(beyond)} to be affected too, or remove the dependency on the target",
+            f"{len(unintended_components)} beyond the intended",
+            proposal=(
+                f"plan for {', '.join(unintended_components)} to be affected too, "
+                "or remove the dependency on the target"
+            ),
         )

@@ -142,14 +142,14 @@ def _reduce_word(word: str) -> str:
 def list_figures(text: str) -> list[tuple[float, str, str]]:
     """Return each figure as (value, kind of unit, its own words): times in seconds, sizes in bytes."""
     spelt = _write_digits(_CLOCK_PATTERN.sub("", _DATE_PATTERN.sub("", text)))
-    found = [(60.0 * int(h) + int(m), EXACT_KINDS[0], f"{h}:{m}") for h, m in _CLOCK_PATTERN.findall(text)[:1]]
+    figures = [(60.0 * int(h) + int(m), EXACT_KINDS[0], f"{h}:{m}") for h, m in _CLOCK_PATTERN.findall(text)[:1]]
     if date := _DATE_PATTERN.search(text):
-        found.append((float(date[1] or date[2]), EXACT_KINDS[1], date[0]))
+        figures.append((float(date[1] or date[2]), EXACT_KINDS[1], date[0]))
     for number, unit in _FIGURE_PATTERN.findall(spelt)[:20]:
         if len(number) < MAX_NUMBER_LENGTH:
             kind, factor = _UNIT_FACTORS.get(unit.lower(), (_reduce_word(unit.lower()), 1.0))
-            found.append((float(number.replace(",", "")) * factor, kind, f"{number} {unit}".strip()))
-    return found
+            figures.append((float(number.replace(",", "")) * factor, kind, f"{number} {unit}".strip()))
+    return figures
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +227,7 @@ def read_meaning(statement: Statement) -> Meaning:
     content = frozenset(terms)
     names = {kind: frozenset([number]) for kind, number in _NAME_PATTERN.findall(text.lower())}
     absence = _ABSENCE_PATTERN.fullmatch(text)
-    compared = " than " in text and _COMPARISON_PATTERN.match(text)
+    comparison = " than " in text and _COMPARISON_PATTERN.match(text)
     return Meaning(
         statement,
         terms,
@@ -239,7 +239,7 @@ def read_meaning(statement: Statement) -> Meaning:
         figures=list_figures(_NAME_PATTERN.sub(r"\1", text.lower()) if names else text),
         absent=lexicon.list_content(absence[1]) if absence else [],
         role=_find_role(text),
-        comparison=tuple(frozenset(lexicon.list_content(part)) for part in compared.groups()) if compared else (),
+        comparison=tuple(frozenset(lexicon.list_content(part)) for part in comparison.groups()) if comparison else (),
     )
 
 
@@ -252,10 +252,10 @@ def _find_main_clause(text: str) -> str:
 
 
 def _find_ends(terms: Sequence[str], *, is_cost: bool) -> dict[int, bool]:
-    known = load_lexicon().ends
-    ends = {scale: end for term in terms for scale, end in known.get(term, {}).items()}
-    (amount,) = known["higher"]
-    (quality,) = known["better"]
+    known_ends = load_lexicon().ends
+    ends = {scale: end for term in terms for scale, end in known_ends.get(term, {}).items()}
+    (amount,) = known_ends["higher"]
+    (quality,) = known_ends["better"]
     if is_cost and amount in ends:
         ends.setdefault(quality, not ends[amount])
     return ends
@@ -264,6 +264,6 @@ def _find_ends(terms: Sequence[str], *, is_cost: bool) -> dict[int, bool]:
 def _find_role(text: str) -> tuple[str, Words, Words] | None:
     list_content = load_lexicon().list_content
     for role, pattern in _ROLE_PATTERNS:
-        if found := pattern.match(text):
-            return role, frozenset(list_content(found["of"])), frozenset(list_content(found["answer"]))
+        if match := pattern.match(text):
+            return role, frozenset(list_content(match["of"])), frozenset(list_content(match["answer"]))
     return None

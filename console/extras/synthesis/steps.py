@@ -125,14 +125,14 @@ def write_contradictions(
     Args:
         from_texts: Those in the texts, if the model has found them, which replace the rules of thumb.
     """
-    found = run_claims.find_contradictions(given.run) if given.run is not None else []
+    contradictions = run_claims.find_contradictions(given.run) if given.run is not None else []
     statements = given.statements
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
     decisions = find_decisions(statements)
-    found += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
-    text = json.dumps({"topic": given.topic, "contradictions": [asdict(c) for c in found]}, indent=2)
+    contradictions += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
+    text = json.dumps({"topic": given.topic, "contradictions": [asdict(c) for c in contradictions]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
-    return found
+    return contradictions
 
 
 def read_contradictions(files: SessionFiles) -> list[Contradiction]:
@@ -179,9 +179,9 @@ def write_map(files: SessionFiles, record: Decision, found: Sequence[Contradicti
     dots = [
         p.read_text(encoding="utf-8", errors="replace") for p in sorted(files.folder.glob("cognitive_update_*.dot"))
     ]
-    whole = cognitive_map.merge_graphs(dots)
-    files.write_file(files.map, whole)
-    files.write_file(files.map.with_suffix(".svg"), cognitive_map.draw_svg(whole))
+    merged_graph = cognitive_map.merge_graphs(dots)
+    files.write_file(files.map, merged_graph)
+    files.write_file(files.map.with_suffix(".svg"), cognitive_map.draw_svg(merged_graph))
 
 
 def list_notarized_inputs(files: SessionFiles) -> list[Path]:

@@ -75,19 +75,19 @@ def find_contradictions(statements: Iterable[Statement]) -> list[Contradiction]:
     meanings = [read_meaning(s) for s in statements]
     claims = [m for m in meanings if is_claim(m.statement)]
     mentions = Counter(word for m in meanings for word in m.subject)
-    found = [
+    suspected_pairs = [
         (a, b, suspicion)
         for a, b in combinations(claims, 2)
         if not a.content.isdisjoint(b.content) and (suspicion := next(_find_suspicions(a, b, mentions), None))
     ]
-    answered = {b.statement for _, b, _ in found}
-    found += [
+    answered_statements = {b.statement for _, b, _ in suspected_pairs}
+    suspected_pairs += [
         (a, b, ("an objection", "ask both for their evidence"))
         for a, b in pairwise(meanings)
-        if b.statement not in answered and _is_objection(a, b)
+        if b.statement not in answered_statements and _is_objection(a, b)
     ]
-    found.sort(key=lambda pair: -_measure_likeness(pair[0].content, pair[1].content))
-    return [build_contradiction(*pair) for pair in found[:MAX_FOUND]]
+    suspected_pairs.sort(key=lambda pair: -_measure_likeness(pair[0].content, pair[1].content))
+    return [build_contradiction(*pair) for pair in suspected_pairs[:MAX_FOUND]]
 
 
 def settle_contradiction(contradiction: Contradiction, decisions: Sequence[str]) -> Contradiction:
@@ -120,16 +120,16 @@ def build_contradiction(a: Meaning, b: Meaning, suspicion: Suspicion) -> Contrad
     """Return the record of a suspected pair, with its subject and a proposal."""
     (rule, test) = suspicion
     claims = (a.statement.claim, b.statement.claim)
-    shared = a.content & b.content
-    about = _quote_terms(a, shared) or _quote_terms(b, shared) or _quote_terms(a, a.content)
+    shared_terms = a.content & b.content
+    topic = _quote_terms(a, shared_terms) or _quote_terms(b, shared_terms) or _quote_terms(a, a.content)
     proposal = propose_resolution(*claims, _find_different_figures(a, b) if rule == "different figures" else None)
-    return Contradiction(about, *claims, test, found_by=f"rule of thumb: {rule}", proposal=proposal)
+    return Contradiction(topic, *claims, test, found_by=f"rule of thumb: {rule}", proposal=proposal)
 
 
 def _quote_terms(meaning: Meaning, terms: Words) -> str:
     """Return these terms as the statement writes them."""
-    written = re.findall(r"[a-z][\w'-]+", meaning.statement.assertion.lower())
-    return " ".join(dict.fromkeys(w for w in written if terms.intersection(load_lexicon().split_terms(w))))[:100]
+    written_words = re.findall(r"[a-z][\w'-]+", meaning.statement.assertion.lower())
+    return " ".join(dict.fromkeys(w for w in written_words if terms.intersection(load_lexicon().split_terms(w))))[:100]
 
 
 def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Iterator[Suspicion]:
@@ -145,10 +145,10 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
         yield "present and absent", "look whether it exists"
     for group in load_lexicon().choices:
         one = a.content & group
-        other = b.content & group
-        if one and other and not one & other:
-            if _is_same_subject(a.subject - one, b.subject - other) and not (a.is_negated or b.is_negated):
-                yield "different times", f"look it up: {_quote_terms(a, one)} or {_quote_terms(b, other)}"
+        other_terms = b.content & group
+        if one and other_terms and not one & other_terms:
+            if _is_same_subject(a.subject - one, b.subject - other_terms) and not (a.is_negated or b.is_negated):
+                yield "different times", f"look it up: {_quote_terms(a, one)} or {_quote_terms(b, other_terms)}"
             return
     is_exchange = _is_exchange(a, b, mentions)
     if is_exchange or _is_same_subject(a.subject, b.subject):
@@ -157,11 +157,13 @@ def _find_suspicions(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> Ite
 
 def _is_exchange(a: Meaning, b: Meaning, mentions: Mapping[str, int]) -> bool:
     """Return whether two speakers measure the same or share a word that nobody else uses, as in a dispute."""
-    shared = a.subject & b.subject
+    shared_terms = a.subject & b.subject
     has_same_measure = a.figures and b.figures and len(a.content & b.content) >= MIN_SHARED_WORDS
-    if a.statement.source == b.statement.source or not (has_same_measure or any(mentions[w] <= 2 for w in shared)):
+    if a.statement.source == b.statement.source or not (
+        has_same_measure or any(mentions[w] <= 2 for w in shared_terms)
+    ):
         return False
-    is_covered = 2 * len(shared) >= min(len(a.subject), len(b.subject))
+    is_covered = 2 * len(shared_terms) >= min(len(a.subject), len(b.subject))
     return is_covered and _measure_likeness(a.subject, b.subject) >= MIN_EXCHANGE_LIKENESS
 
 
@@ -186,12 +188,12 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
     texts = a.statement.text.lower(), b.statement.text.lower()
     is_same_mood = len({bool(_PLAN_PATTERN.search(text)) for text in texts}) == 1
     is_other_time = has_different_times(a, b)
-    opposed = sum(end != b.ends.get(scale, end) for scale, end in a.ends.items())
+    opposed_count = sum(end != b.ends.get(scale, end) for scale, end in a.ends.items())
     is_affirmed = not (a.is_negated or b.is_negated)
     figures = _find_different_figures(a, b)
     is_sequence = is_other_time and (figures or not _is_same_subject(a.subject, b.subject))
     # Two opposites agree: `more replicas are slower`, `fewer replicas are faster`.
-    if opposed and is_affirmed and is_same_mood and not is_sequence and not _has_two_opposites(a, b):
+    if opposed_count and is_affirmed and is_same_mood and not is_sequence and not _has_two_opposites(a, b):
         yield "opposite words", "find a case that shows which of the two holds"
     if is_other_time:
         return
@@ -200,15 +202,15 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
         is_time = any(kind in EXACT_KINDS and text == figures[0] for _, kind, text in a.figures)
         rule, test = ("different times", "look it up") if is_time else ("different figures", "measure it")
         yield rule, f"{test}: {figures[0]} or {figures[1]}"
-    if a.is_negated != b.is_negated and is_same_mood and not (opposed or figures):
-        shared = len(a.subject & b.subject)
+    if a.is_negated != b.is_negated and is_same_mood and not (opposed_count or figures):
+        shared_count = len(a.subject & b.subject)
         if a.ends.keys() & b.ends.keys():
-            shared += 1
+            shared_count += 1
         denial, other = (a, b) if a.is_negated else (b, a)
         # `We lost no data`, `200 orders were lost`.
         is_counted = bool(other.figures and not denial.ends and re.search(r"(?i)\bno\b", denial.statement.text))
-        is_answer = is_exchange and (shared >= MIN_SHARED_WORDS or is_counted)
-        if is_answer or shared >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * min(len(a.content), len(b.content))):
+        is_answer = is_exchange and (shared_count >= MIN_SHARED_WORDS or is_counted)
+        if is_answer or shared_count >= max(MIN_SHARED_WORDS, MIN_DENIED_SHARE * min(len(a.content), len(b.content))):
             yield "with and without a not", "look for a case that contradicts the negative statement"
 
 
@@ -231,10 +233,10 @@ def _measure_likeness(one: Words, other: Words) -> float:
 
 def _is_objection(claim: Meaning, reply: Meaning) -> bool:
     """Return whether another speaker objects. A `no` after a question answers it, and after a denial it agrees."""
-    found = _OBJECTION_PATTERN.match(reply.statement.text)
-    if found is None or claim.statement.is_open or claim.statement.source == reply.statement.source:
+    match = _OBJECTION_PATTERN.match(reply.statement.text)
+    if match is None or claim.statement.is_open or claim.statement.source == reply.statement.source:
         return False
-    return not (claim.is_negated and found[0].lower() == "no, ")
+    return not (claim.is_negated and match[0].lower() == "no, ")
 
 
 def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
@@ -261,10 +263,12 @@ def _denies_subject(denial: Meaning, other: Meaning) -> bool:
 
 def _find_different_figures(a: Meaning, b: Meaning) -> tuple[str, str] | None:
     """Return the first two different figures with the same kind of unit."""
-    theirs = {kind: (value, text) for value, kind, text in b.figures}
+    other_figures = {kind: (value, text) for value, kind, text in b.figures}
     for value, kind, text in a.figures:
-        other = theirs.get(kind)
+        other_figure = other_figures.get(kind)
         tolerance = 0.0 if kind in EXACT_KINDS else MIN_DIFFERENCE
-        if other is not None and abs(other[0] - value) > tolerance * max(abs(value), abs(other[0])):
-            return text, other[1]
+        if other_figure is not None and abs(other_figure[0] - value) > tolerance * max(
+            abs(value), abs(other_figure[0])
+        ):
+            return text, other_figure[1]
     return None

@@ -148,8 +148,8 @@ async def _run_watch(options: Options, host: str, port: int | None) -> int:
     except (RouteError, MissingSecretError) as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
     except OSError as error:
-        where = f"--port {port} cannot be used" if port is not None and not error.filename else f"{error.filename}"
-        raise CommandError(f"{where}: {error.strerror}", ExitCode.NOT_RUN) from error
+        location = f"--port {port} cannot be used" if port is not None and not error.filename else f"{error.filename}"
+        raise CommandError(f"{location}: {error.strerror}", ExitCode.NOT_RUN) from error
     finally:
         await session.close("the watch has ended")
     return ExitCode.OK

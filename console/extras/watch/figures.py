@@ -115,8 +115,8 @@ class MetricsCollector:
 def _collect_cluster(view: View) -> Iterator[Metric]:
     yield _build_gauge("level", "0 green, 1 yellow, 2 orange, 3 red, -1 blind", _LEVELS[view.level])
     yield _build_gauge("injections", "faults that are injected in this lab", len(view.active))
-    well = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
-    yield _build_gauges("component_well", "1 if all vantage points agree that it is healthy", "name", well)
+    health_values = [(h.name, float(h.well)) for role in SERVER_ROLES for h in evaluate_components(view.cluster, role)]
+    yield _build_gauges("component_well", "1 if all vantage points agree that it is healthy", "name", health_values)
     open_severities = [
         view.verdicts[i.id].severity for i in view.incidents if i.ended is None and i.id in view.verdicts
     ]
@@ -133,8 +133,8 @@ def _collect_observation(view: View) -> Iterator[Metric]:
     sources = [(name, float(source.ok)) for name, source in cluster.sources.items()]
     yield _build_gauges("source_up", "1 where a source of observations works", "name", sources)
     polls = [(name, cluster.get_port_probe(name).rtt_ms) for name in cluster.probes]
-    answered = [(name, ms / 1000) for name, ms in polls if ms is not None]
-    yield _build_gauges("poll_seconds", "how long a component took to answer its last probe", "name", answered)
+    poll_seconds = [(name, ms / 1000) for name, ms in polls if ms is not None]
+    yield _build_gauges("poll_seconds", "how long a component took to answer its last probe", "name", poll_seconds)
     timer = view.timer
     lanes = [(lane, t - timer.zero) for lane, t in timer.lanes if t is not None] if timer is not None else []
     text = "from the newest fault to its detection by each vantage point"

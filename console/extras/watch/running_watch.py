@@ -81,15 +81,15 @@ class Watch:
                 handlers["/github"] = (
                     await build_webhook(self._settings.github, self._home, self.router.queue_alert)
                 ).handle_request
-            forged = ForgedRequests(self._home)
-            self._session.start_task("forged requests", forged.run())
-            stack.push_async_callback(forged.write_row)
-            routes = Endpoints(handlers, {"/github": caps.GITHUB_DELIVERY}, forged.add_request).routes
+            forged_requests = ForgedRequests(self._home)
+            self._session.start_task("forged requests", forged_requests.run())
+            stack.push_async_callback(forged_requests.write_row)
+            routes = Endpoints(handlers, {"/github": caps.GITHUB_DELIVERY}, forged_requests.add_request).routes
             if port is not None:
                 await stack.enter_async_context(serve_status(host, port, self._build_collector(chats), routes))
             if handlers:
-                where = f"answered at {', '.join(handlers)}" if port is not None else "answered only with --port"
-                self._print_line(f"signed requests are {where}")
+                chat_text = f"answered at {', '.join(handlers)}" if port is not None else "answered only with --port"
+                self._print_line(f"signed requests are {chat_text}")
             await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, ())  # those of an earlier watch
             self._session.start_task("alerts", self.router.run())
             self._start_escalation()
@@ -112,10 +112,10 @@ class Watch:
         unsent = self.router.tracker.list_unsent(ongoing=True)
         if unsent == self._shown_unsent:
             return
-        known = {u.at for u in self._shown_unsent}
+        known_times = {u.at for u in self._shown_unsent}
         self._shown_unsent = unsent
         for alert in unsent:
-            if alert.at not in known:
+            if alert.at not in known_times:
                 self._print_line(f"{time.strftime('%H:%M:%S')}  {alert}")
         await asyncio.to_thread(write_unsent_alerts, self._home, self._lab, unsent)
 
@@ -130,13 +130,13 @@ class Watch:
         """List the due alerts, in a thread because sent alerts are written to disk: a slow disk must not delay
         detection."""
         session = self._session
-        diagnosed = self._session.diagnosed
-        await self._read_journal_once(diagnosed[-1].incident.id if diagnosed else "")
+        diagnosed_incidents = self._session.diagnosed
+        await self._read_journal_once(diagnosed_incidents[-1].incident.id if diagnosed_incidents else "")
         view = session.view()
-        seeing = view.level is not Level.BLIND and not view.starting
+        is_monitoring = view.level is not Level.BLIND and not view.starting
         at = session.now(), time.time(), self._list_injected()
-        problems = self._problem_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=seeing)
-        list_due = partial(self._alerts.list_due_alerts, diagnosed, *at, seeing=seeing)
+        problems = self._problem_alerts.list_due_alerts(view.cluster, view.incidents, *at, seeing=is_monitoring)
+        list_due = partial(self._alerts.list_due_alerts, diagnosed_incidents, *at, seeing=is_monitoring)
         return [*await asyncio.to_thread(list_due), *problems, *await self._list_audit_alerts()]
 
     async def _read_journal_once(self, incident: str) -> None:

@@ -92,10 +92,10 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         if leader != names.get(target.service, target.service):
             raise PlatformError(f"{target.service} does not lead PD, {leader} does; use the selector pd-leader")
         running = [names.get(o.service, o.service) for o in spec.others if o.role is Role.PD and o.running]
-        others = sorted(n for n in running if n != leader)
-        if not others:
+        followers = sorted(n for n in running if n != leader)
+        if not followers:
             raise PlatformError("there is no other PD member to lead")
-        return {**build_undo(target), "from": leader, "to": others[0]}
+        return {**build_undo(target), "from": leader, "to": followers[0]}
 
     async def apply(self, lab: Lab, undo: TransferUndo) -> None:
         await pd_admin.ask(lab, "POST", f"/leader/transfer/{undo['to']}", {})
@@ -151,9 +151,9 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
             await _remove_scheduler(lab, f"{_EVICT_SCHEDULER}-{undo['store']}")
 
     async def verify(self, lab: Lab, undo: StoreUndo) -> list[Check]:
-        removed = undo["store"] not in await list_evicted_stores(lab)
-        state = "is no longer evicted" if removed else "is still being evicted"
-        return [Check(removed, f"store {undo['store']} ({undo['service']}) {state}", final=removed)]
+        is_removed = undo["store"] not in await list_evicted_stores(lab)
+        state = "is no longer evicted" if is_removed else "is still being evicted"
+        return [Check(is_removed, f"store {undo['store']} ({undo['service']}) {state}", final=is_removed)]
 
     def describe_revert(self, undo: StoreUndo) -> str:
         return f"DELETE /schedulers/{_EVICT_SCHEDULER}-{undo['store']}"
@@ -187,12 +187,14 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
             await _remove_scheduler(lab, self._scheduler)
 
     async def verify(self, lab: Lab, undo: InstanceUndo) -> list[Check]:
-        removed = not await _is_running(lab, self._scheduler)
-        return [Check(removed, f"PD {'no longer' if removed else 'still'} runs {self._scheduler}", final=removed)]
+        is_removed = not await _is_running(lab, self._scheduler)
+        return [
+            Check(is_removed, f"PD {'no longer' if is_removed else 'still'} runs {self._scheduler}", final=is_removed)
+        ]
 
     def describe_revert(self, undo: InstanceUndo) -> str:
-        lasting = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
-        return f"DELETE /schedulers/{self._scheduler}{lasting}"
+        merge_note = "; merged regions stay merged" if self.spec.kind == FaultWord.RANDOM_MERGE else ""
+        return f"DELETE /schedulers/{self._scheduler}{merge_note}"
 
 
 async def _remove_scheduler(lab: Lab, name: str) -> None:

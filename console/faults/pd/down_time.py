@@ -44,20 +44,25 @@ async def plan_down_time(
         return {}
     if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{DOWN_TIME} is for a store, and is 0 or at least {MIN_DOWN_S} s")
-    if other := next((i for i in live if DOWN_TIME in i.undo), None):
-        raise PlatformError(f"injection {other.id} has shortened the down time already")
+    if other_injection := next((i for i in live if DOWN_TIME in i.undo), None):
+        raise PlatformError(f"injection {other_injection.id} has shortened the down time already")
     replicas = (await lab.pd_queries.read_placement()).most_voters
-    leaving = {target.service for target in targets}
-    up = {row["component"] for row in await lab.pd_queries.list_stores() if row["state"] == "Up" and not row["engine"]}
-    staying = [c for c in await lab.list_reachable() if c.service in up - leaving and c.running and not c.paused]
-    if len(staying) < replicas:
+    leaving_stores = {target.service for target in targets}
+    up_stores = {
+        row["component"] for row in await lab.pd_queries.list_stores() if row["state"] == "Up" and not row["engine"]
+    }
+    staying_stores = [
+        c for c in await lab.list_reachable() if c.service in up_stores - leaving_stores and c.running and not c.paused
+    ]
+    if len(staying_stores) < replicas:
         raise PlatformError(
-            f"a repair needs a spare store: {pluralize(len(staying), 'store')} would stay for {replicas} replicas; "
+            "a repair needs a spare store: "
+            f"{pluralize(len(staying_stores), 'store')} would stay for {replicas} replicas; "
             f"start the cluster with {replicas + len(targets)} stores"
         )
-    await require_volatile_settings(lab, staying)
-    values = await asyncio.gather(*(_read_store(lab, store) for store in staying))
-    stores = {store.service: each for store, each in zip(staying, values, strict=True)}
+    await require_volatile_settings(lab, staying_stores)
+    values = await asyncio.gather(*(_read_store(lab, store) for store in staying_stores))
+    stores = {store.service: each for store, each in zip(staying_stores, values, strict=True)}
     return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}
 
 
@@ -71,8 +76,8 @@ def describe_down_time(undo: SettingsUndo) -> list[str]:
 async def shorten_down_time(lab: Lab, undo: SettingsUndo) -> None:
     """Set the short values, if the plan has any. Raises PlatformError."""
     if plan := undo.get(DOWN_TIME):
-        short = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
-        await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short))
+        short_values = {name: f"{int(share * plan['seconds'])}s" for name, share in _SHARE_BY_STORE_SETTING.items()}
+        await _write_all(lab, f"{plan['seconds']}s", dict.fromkeys(plan["stores"], short_values))
 
 
 async def restore_down_time(lab: Lab, undo: SettingsUndo) -> None:

@@ -100,9 +100,9 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
             await pd_admin.ask(lab, "DELETE", f"/config/rule/{RULE_GROUP}/{undo['id']}")
 
     async def verify(self, lab: Lab, undo: RuleUndo) -> list[Check]:
-        there = await self._has_rule(lab, undo)
-        sentence = "PD still lists the rule" if there else "PD's placement rules are as before"
-        return [Check(not there, sentence, final=not there)]
+        exists = await self._has_rule(lab, undo)
+        sentence = "PD still lists the rule" if exists else "PD's placement rules are as before"
+        return [Check(not exists, sentence, final=not exists)]
 
     async def _has_rule(self, lab: Lab, undo: RuleUndo) -> bool:
         return any(rule.get("id") == undo["id"] for rule in await list_rules(lab, RULE_GROUP))
@@ -125,9 +125,9 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         )
         if key is None:
             raise PlatformError(f"{target.service} has no label to take away (`--labels` of tikv-server sets them)")
-        asked = await list_rules(lab)
-        spare = await _count_candidate_stores(lab) > reduce_rules(asked)["replicas"]
-        if spare and key in _list_constrained_labels(asked):
+        rules = await list_rules(lab)
+        spare = await _count_candidate_stores(lab) > reduce_rules(rules)["replicas"]
+        if spare and key in _list_constrained_labels(rules):
             raise PlatformError(
                 f"a placement rule asks for {key}, and there are stores to spare: PD would move replicas"
             )
@@ -154,16 +154,20 @@ class MissingLabel(_PlacementFault[LabelUndo]):
             await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/label", {undo["label"]: undo["value"]})
 
     async def verify(self, lab: Lab, undo: LabelUndo) -> list[Check]:
-        back = await self._read_label(lab, undo) == undo["value"]
-        state = f"{undo['label']}={undo['value']} again" if back else f"the label {undo['label']} is not as before"
-        return [Check(back, f"store {undo['store']} ({undo['service']}): {state}", final=back)]
+        is_restored = await self._read_label(lab, undo) == undo["value"]
+        state = (
+            f"{undo['label']}={undo['value']} again" if is_restored else f"the label {undo['label']} is not as before"
+        )
+        return [Check(is_restored, f"store {undo['store']} ({undo['service']}): {state}", final=is_restored)]
 
     async def _read_label(self, lab: Lab, undo: LabelUndo) -> str | None:
         answer = await pd_admin.ask(lab, "GET", f"/store/{undo['store']}")
         store = answer.get("store") if isinstance(answer, dict) else None
         labels = store.get("labels") if isinstance(store, dict) else None
-        found = [label for label in labels or () if isinstance(label, dict) and label.get("key") == undo["label"]]
-        return str(found[0].get("value")) if found else None
+        matching_labels = [
+            label for label in labels or () if isinstance(label, dict) and label.get("key") == undo["label"]
+        ]
+        return str(matching_labels[0].get("value")) if matching_labels else None
 
     def describe_revert(self, undo: LabelUndo) -> str:
         return f"POST /store/{undo['store']}/label with {undo['label']}={undo['value']}"

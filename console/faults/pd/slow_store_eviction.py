@@ -53,23 +53,23 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     Returns no check if nothing was changed: there is no such eviction, the store is still slow, or somebody has given
     the scheduler other settings meanwhile.
     """
-    wanted = undo.get(UNDO_KEY)
-    if not isinstance(wanted, dict):
+    wanted_store = undo.get(UNDO_KEY)
+    if not isinstance(wanted_store, dict):
         return []
     try:
         config = await _read_config(lab)
     except PlatformError:  # PD may be away by another fault, which is no failure of this revert
         return [Check(True, "PD did not tell whether it keeps leaders away from a slow store")]
     try:
-        if config is None or _has_lost_settings(config, wanted):
-            await _restore_scheduler(lab, wanted)
+        if config is None or _has_lost_settings(config, wanted_store):
+            await _restore_scheduler(lab, wanted_store)
             return [Check(True, f"{SCHEDULER} runs again with its settings")]
-        if _get_settings(config) != wanted:
+        if _get_settings(config) != wanted_store:
             return []
         name = await _wait_for_releasable(lab, undo, config)
         if not name:
             return []
-        await finish_despite_cancel(_renew_scheduler(lab, wanted))
+        await finish_despite_cancel(_renew_scheduler(lab, wanted_store))
     except PlatformError as error:
         return [Check(False, f"{SCHEDULER} may be missing or changed ({error}); revert again")]
     return [Check(True, f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
@@ -133,14 +133,16 @@ def _list_held_stores(config: dict[str, Any]) -> list[Any]:
 
 async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict[str, Any] | None:
     """Return PD's row of the target if it is held; after additional load, that of any held store."""
-    held = _list_held_stores(config)
+    held_stores = _list_held_stores(config)
     is_load = undo.get("role") == Role.LOAD.value
-    if not held and not _hides_stores(config):
+    if not held_stores and not _hides_stores(config):
         return None
     rows = await lab.pd_queries.list_stores()
     if _hides_stores(config):  # This PD does not name its store, so the store's own signs have to tell.
-        held = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
-    return next((r for r in rows if r["id"] in held and (is_load or r["component"] == undo.get("service"))), None)
+        held_stores = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
+    return next(
+        (r for r in rows if r["id"] in held_stores and (is_load or r["component"] == undo.get("service"))), None
+    )
 
 
 async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> str:

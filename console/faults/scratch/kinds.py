@@ -190,8 +190,8 @@ class FullSnapshots(DestructiveFault):
             await _run_script(lab, undo, f"rm -rf snap; ln -sn {quote(full)} snap")
 
     async def check_effect(self, lab: Lab, undo: DestructiveUndo) -> str:
-        if found := await _run_script(lab, undo, _TRY_SNAPSHOT):
-            return f"{undo['service']}: {found}"
+        if output := await _run_script(lab, undo, _TRY_SNAPSHOT):
+            return f"{undo['service']}: {output}"
         raise NoEffectError(f"the folder of snapshots of {undo['service']} is not full")
 
 
@@ -203,8 +203,10 @@ class DamagedFile(DestructiveFault):
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         undo = await super().plan(lab, target, spec)
         if not await _run_script(lab, undo, self._choose_search(undo)):
-            lacking = "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
-            raise PlatformError(f"{target.service} has no {lacking}")
+            lacking_text = (
+                "table yet; a `restart` makes it write one" if undo["params"]["table"] else "log of Raft Engine"
+            )
+            raise PlatformError(f"{target.service} has no {lacking_text}")
         return undo
 
     async def damage_store(self, lab: Lab, undo: DestructiveUndo) -> None:

@@ -79,8 +79,8 @@ async def build_lab(
     try:
         await _wait_until_ready(record, pd, emit, timeout_s)
         if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
-            named = join_words(unknown[:MAX_NAMED_KEYS])
-            raise PlatformError(f"the servers do not know the setting {named}; correct or remove it")
+            named_keys = join_words(unknown[:MAX_NAMED_KEYS])
+            raise PlatformError(f"the servers do not know the setting {named_keys}; correct or remove it")
         versions = await read_versions(pd)
     finally:
         await pd.close()
@@ -90,14 +90,14 @@ async def build_lab(
 async def _wait_until_ready(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
     host = get_host(record)
     deadline = read_loop_time() + timeout_s
-    reported = ""
+    reported_text = ""
     while missing := await advance_lab(pd, record.spec):
-        if missing != reported:
+        if missing != reported_text:
             emit(missing)
-            reported = missing
-        if ended := await host.list_ended(record):
-            outputs = await host.read_outputs(record, ended[0], caps.LAST_OUTPUT.most_items)
-            raise PlatformError(f"{ended[0]} has ended at its start: {explain_end(outputs)}")
+            reported_text = missing
+        if ended_servers := await host.list_ended(record):
+            outputs = await host.read_outputs(record, ended_servers[0], caps.LAST_OUTPUT.most_items)
+            raise PlatformError(f"{ended_servers[0]} has ended at its start: {explain_end(outputs)}")
         if read_loop_time() > deadline:
             raise PlatformError(f"the lab is not ready after {timeout_s:g} s: {missing}{await _quote_error(record)}")
         await asyncio.sleep(POLL_S)
@@ -135,9 +135,9 @@ async def destroy_lab(name: str) -> list[str]:
         if record is None:
             return []
         links = await asyncio.to_thread(list_outward_links, record.folder, record.folder)
-        kept = [clean_line(f"{resolve_link(link)} stays: the lab had only a link to it", 600) for link in links]
+        link_notes = [clean_line(f"{resolve_link(link)} stays: the lab had only a link to it", 600) for link in links]
         host = get_host(record)
         await host.destroy_servers(record)
         await host.forget_lab(record)
         await asyncio.to_thread(remove_tree, record.folder)
-        return kept
+        return link_notes

@@ -29,8 +29,8 @@ def resolve_link(link: Path) -> Path:
 
 def list_outward_links(path: Path, lab_folder: Path) -> list[Path]:
     """Return the links at and below a path that lead out of a lab. Raises OSError."""
-    inside = Path(os.path.realpath(lab_folder.parent), lab_folder.name)
-    return [link for link in list_links(path) if not resolve_link(link).is_relative_to(inside)]
+    real_folder = Path(os.path.realpath(lab_folder.parent), lab_folder.name)
+    return [link for link in list_links(path) if not resolve_link(link).is_relative_to(real_folder)]
 
 
 def remove_tree(path: Path) -> None:

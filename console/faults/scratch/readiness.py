@@ -50,12 +50,12 @@ def list_split_keys(spec: ScratchSpec) -> list[bytes]:
 
 def _encode_key(key: bytes) -> bytes:
     """Return a key in the form of transactions, whose clients cannot read any other border. Raw clients take any."""
-    encoded = b""
+    encoded_key = b""
     for start in range(0, len(key) + 1, _KEY_GROUP_BYTES):
         group = key[start : start + _KEY_GROUP_BYTES]
         padding = _KEY_GROUP_BYTES - len(group)
-        encoded += group + bytes(padding) + bytes([0xFF - padding])
-    return encoded
+        encoded_key += group + bytes(padding) + bytes([0xFF - padding])
+    return encoded_key
 
 
 async def _list_stores(pd: PdClient) -> list[int] | None:
@@ -69,8 +69,10 @@ async def _list_stores(pd: PdClient) -> list[int] | None:
 
 
 async def _read_replicas(pd: PdClient, spec: ScratchSpec) -> int:
-    wanted = parse_whole(read_mapping((await pd.request_any("GET", "/config/replicate")).body).get("max-replicas"))
-    return min(wanted or spec.replicas, spec.stores)
+    wanted_replicas = parse_whole(
+        read_mapping((await pd.request_any("GET", "/config/replicate")).body).get("max-replicas")
+    )
+    return min(wanted_replicas or spec.replicas, spec.stores)
 
 
 def _is_whole(row: object, replicas: int) -> bool:
@@ -81,12 +83,14 @@ def _is_whole(row: object, replicas: int) -> bool:
 
 async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle: Sequence[int]) -> None:
     """Ask for a region for each idle store, from the stores that lead most. PD declines a step that is under way."""
-    led = Counter(region.leader for region in regions)
-    left = list(regions)
+    leader_counts = Counter(region.leader for region in regions)
+    remaining_regions = list(regions)
     for store in idle:
-        region = max(left, key=lambda r: (led[r.leader] > 1, store in r.peers, led[r.leader]))
-        left.remove(region)
-        led[region.leader] -= 1
+        region = max(
+            remaining_regions, key=lambda r: (leader_counts[r.leader] > 1, store in r.peers, leader_counts[r.leader])
+        )
+        remaining_regions.remove(region)
+        leader_counts[region.leader] -= 1
         step: dict[str, object] = {"name": "transfer-leader"}
         if store not in region.peers:
             follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
@@ -102,10 +106,12 @@ async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[s
     """
     server_by_key: dict[str, str] = {}
     for server, url in config_urls.items():
-        chosen = spec.list_chosen(server)
-        answer = await pd.request_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen else None
+        chosen_settings = spec.list_chosen(server)
+        answer = (
+            await pd.request_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen_settings else None
+        )
         if answer is not None and answer.ok:
-            for key in chosen:
+            for key in chosen_settings:
                 if key not in _RENAMED_KEYS and not _has_key(answer.body, key):
                     server_by_key.setdefault(key, server)
     return [f"{server}:{key}" for key, server in server_by_key.items()]

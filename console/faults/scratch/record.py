@@ -79,9 +79,11 @@ def create_name() -> str:
 
 def choose_ports(spec: ScratchSpec) -> dict[str, ServerPorts]:
     """Return free ports for every server. Those of other scratch labs are taken, also while a server is down."""
-    taken = {port for lab in list_records() for ports in lab.ports.values() for port in (ports.client, ports.second)}
-    shuffled = random.SystemRandom().sample(_PORTS, len(_PORTS))
-    free = (port for port in shuffled if port not in taken and _is_free(port))
+    taken_ports = {
+        port for lab in list_records() for ports in lab.ports.values() for port in (ports.client, ports.second)
+    }
+    shuffled_ports = random.SystemRandom().sample(_PORTS, len(_PORTS))
+    free = (port for port in shuffled_ports if port not in taken_ports and _is_free(port))
     try:
         return {name: ServerPorts(next(free), next(free)) for name in spec.server_names}
     except StopIteration:

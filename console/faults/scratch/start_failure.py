@@ -28,12 +28,12 @@ def explain_end(outputs: Sequence[str]) -> str:
     if crash := next(filter(None, map(find_crash_log, streams)), None):
         return _quote_crash(crash)
     lines = [line for stream in streams for line in stream if not _NOTICE.match(line)]
-    printed = [line for line in lines if _read_level(line) is None]
+    printed_lines = [line for line in lines if _read_level(line) is None]
     # A usage text or a list of causes follows the complaint, so the first one counts.
-    if reason := next(filter(_COMPLAINT.search, printed), None) or find_last_error(outputs):
+    if reason := next(filter(_COMPLAINT.search, printed_lines), None) or find_last_error(outputs):
         return clean_line(reason.strip(), MAX_REASON_LENGTH)
-    if printed:
-        return clean_line(printed[-1].strip(), MAX_REASON_LENGTH)
+    if printed_lines:
+        return clean_line(printed_lines[-1].strip(), MAX_REASON_LENGTH)
     if lines:
         return f"it logged no error; its last line is {clean_line(lines[-1], MAX_REASON_LENGTH)}"
     return "it said nothing"
@@ -52,8 +52,8 @@ def _select_last_start(output: str) -> Sequence[str]:
 
 
 def _read_level(line: str) -> str | None:
-    found = _LEVEL.search(line)
-    return found[1] if found else None
+    match = _LEVEL.search(line)
+    return match[1] if match else None
 
 
 def _quote_crash(crash: CrashLog) -> str:

@@ -69,10 +69,10 @@ async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
     except PlatformError as error:
         return [DoctorCheck("fault helper", False, str(error))]
     if isinstance(abilities, Availability):
-        why = f"{abilities.reason}: no network, disk or stress faults"
-        return [DoctorCheck("fault helper", None, why, abilities.remedy)]
-    usable = ", ".join(name for name, why in abilities.items() if not why)
+        reason = f"{abilities.reason}: no network, disk or stress faults"
+        return [DoctorCheck("fault helper", None, reason, abilities.remedy)]
+    usable = ", ".join(name for name, reason in abilities.items() if not reason)
     lines = [DoctorCheck("fault helper", True, f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
     return lines + [
-        DoctorCheck(name, None, f"not in the engine's kernel: {why}") for name, why in abilities.items() if why
+        DoctorCheck(name, None, f"not in the engine's kernel: {reason}") for name, reason in abilities.items() if reason
     ]

@@ -101,10 +101,10 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     rows = await _request_engine(lambda engine: list_project_containers(engine, project))
     services = {read_mapping(row.get("Labels")).get("com.docker.compose.service") for row in rows}
     if (RAW_SERVICE if has_sql else SQL_SERVICE) in services:
-        there = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
+        existing_data = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
         remedy = f"run `chaos-console down{project_option}` first, which keeps its data"
         raise CommandError(
-            f"the lab is up with {there}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED
+            f"the lab is up with {existing_data}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED
         )
     profile_arguments = [word for p in profiles for word in ("--profile", p)]
     try:
@@ -138,29 +138,29 @@ async def _request_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
 async def _wait_until_ready(project: str, timeout_s: float) -> int:
     """Wait until the lab can take a fault. The time limit begins anew with each step forward of the loading."""
     session = await start_session(build_options(project=project, read_only=True, record=False))
-    began = progressed = time.monotonic()
-    shown = ""
+    began = progressed_at = time.monotonic()
+    shown_text = ""
     shown_at = 0.0
-    loaded = 0
+    loaded_count = 0
     try:
-        while (now := time.monotonic()) - progressed < timeout_s:
+        while (now := time.monotonic()) - progressed_at < timeout_s:
             cluster = session.view().cluster
-            if not (lacking := describe_wait(cluster)):
+            if not (wait_text := describe_wait(cluster)):
                 click.echo("the lab is healthy; `chaos-console` opens on it")
                 return ExitCode.OK
-            if lacking.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded:
-                loaded = count
-                progressed = now
-            is_next_step = _FIGURE_PATTERN.sub("", lacking) != _FIGURE_PATTERN.sub("", shown)
-            if is_next_step or (lacking != shown and now - shown_at >= PROGRESS_PERIOD_S):
-                shown = lacking
+            if wait_text.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded_count:
+                loaded_count = count
+                progressed_at = now
+            is_next_step = _FIGURE_PATTERN.sub("", wait_text) != _FIGURE_PATTERN.sub("", shown_text)
+            if is_next_step or (wait_text != shown_text and now - shown_at >= PROGRESS_PERIOD_S):
+                shown_text = wait_text
                 shown_at = now
-                click.echo(f"  {now - began:5.1f} s  {lacking}")
+                click.echo(f"  {now - began:5.1f} s  {wait_text}")
             await asyncio.sleep(0.5)
-        remedy = await _explain_client(session) if shown.startswith("the client") else ""
+        remedy = await _explain_client(session) if shown_text.startswith("the client") else ""
     finally:
         await session.close("the lab is up")
-    raise CommandError(f"the lab is not healthy after {now - began:.0f} s: {shown}{remedy}", ExitCode.NOT_RUN)
+    raise CommandError(f"the lab is not healthy after {now - began:.0f} s: {shown_text}{remedy}", ExitCode.NOT_RUN)
 
 
 async def _explain_client(session: Session) -> str:
@@ -190,17 +190,18 @@ async def _remove_lab(project: str, volumes: bool) -> int:
     await _request_engine(lambda engine: engine.read_version())
     await _revert_all(project)
     every_profile = [word for p in COMPOSE_PROFILES for word in ("--profile", p)]  # Compose leaves the others running
-    down = ["down", "-v"] if volumes else ["down"]
+    down_arguments = ["down", "-v"] if volumes else ["down"]
     try:
-        async for line in run_compose(project, *every_profile, *down):
+        async for line in run_compose(project, *every_profile, *down_arguments):
             click.echo(f"  {clean_line(line, 200)}")
     except ComposeError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     code = await _close_injections(project, volumes)
-    if left := await _list_remaining_containers(project):
-        more = f" and {len(left) - 3} more" if len(left) > 3 else ""
+    if remaining_containers := await _list_remaining_containers(project):
+        overflow_text = f" and {len(remaining_containers) - 3} more" if len(remaining_containers) > 3 else ""
         raise CommandError(
-            f"{', '.join(left[:3])}{more} of project {clean_line(project, 80)} do not belong to the shipped lab and "
+            f"{', '.join(remaining_containers[:3])}{overflow_text} of project "
+            f"{clean_line(project, 80)} do not belong to the shipped lab and "
             "remain: remove them with the Compose file that created them",
             code or ExitCode.NOT_RUN,
         )
@@ -218,28 +219,28 @@ async def _close_injections(project: str, volumes: bool) -> int:
     """Close the injections that were removed with the lab, and report those that remain in its volumes."""
 
     try:
-        left = await close_removed_lab(project, with_data=volumes)
+        leftovers = await close_removed_lab(project, with_data=volumes)
     except (StorageError, EngineError) as error:
         raise CommandError(
             f"the lab was removed, but the journal was not updated: {error}", ExitCode.NOT_RUN
         ) from error
-    for i in left:
+    for i in leftovers:
         remedy = "remains in the data on its volumes; run `chaos-console up`, then `chaos-console revert`"
         click.echo(f"chaos-console: {i.kind} on {clean_line(i.component, 100)} {remedy}", err=True)
-    return ExitCode.ROLLBACK if left else ExitCode.OK
+    return ExitCode.ROLLBACK if leftovers else ExitCode.OK
 
 
 async def _revert_all(project: str) -> None:
     """Revert everything. What cannot be reverted is reported and does not stop `down`: the lab is removed anyway."""
 
     try:
-        done = await revert_labs(None, project=project, disarm=False, reason="the lab is removed")
+        result = await revert_labs(None, project=project, disarm=False, reason="the lab is removed")
     except StorageError as error:
         click.echo(f"chaos-console: {clean_line(error, 600)}", err=True)
         return
-    for r in done.results:
+    for r in result.results:
         click.echo(f"  {r.kind} on {r.component}: {r.outcome.value}")
-    for why in (*done.failed, *done.unreachable, *done.write_errors):
+    for why in (*result.failed, *result.unreachable, *result.write_errors):
         click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
 
 

@@ -32,10 +32,10 @@ async def read_crash_log(engine: Engine, ended: InstanceFacts) -> LoggedEnd | No
         return await asyncio.to_thread(_select_lines, output, since, until)
 
     try:
-        found = await read_logged_end(read_output)
-        if isinstance(found, CrashLog):
-            return found
-        return await _read_log_file(engine, ended, since) or found
+        logged_end = await read_logged_end(read_output)
+        if isinstance(logged_end, CrashLog):
+            return logged_end
+        return await _read_log_file(engine, ended, since) or logged_end
     except EngineError as error:
         if error.missing:
             return None
@@ -48,10 +48,10 @@ def _select_lines(output: str, since: float, until: float) -> list[str]:
     for line in output.split("\n"):
         stamp, _, text = line.partition(" ")
         try:
-            written = datetime.fromisoformat(stamp).timestamp()
+            written_at = datetime.fromisoformat(stamp).timestamp()
         except ValueError:
             continue
-        if since <= written < until:
+        if since <= written_at < until:
             selected.append(_join_pieces(text.removesuffix("\r"), stamp))
     return selected
 

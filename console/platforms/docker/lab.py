@@ -96,10 +96,10 @@ class DockerLab(Lab):
         return await self.request_once(f"clock of {host}", lambda: self._measure_clock_lead(host), CLOCK_CACHE_S)
 
     async def _measure_clock_lead(self, host: str) -> float:
-        asked = time.time()
+        asked_at = time.time()
         info = await self.compose.engines[host].read_info()
         clock = _parse_time(str(info.get("SystemTime", "")))
-        return 0.0 if clock is None else clock - (asked + time.time()) / 2
+        return 0.0 if clock is None else clock - (asked_at + time.time()) / 2
 
     async def find_scratch(self) -> ScratchRecord | None:
         """The engine has chosen the ids of the containers, so no other cluster can be given them."""
@@ -111,8 +111,8 @@ class DockerLab(Lab):
     async def find_added_store(self, address: str) -> InstanceFacts | None:
         for engine in self.compose.engines.values():
             for row in await engine.list_containers({ADDRESS_LABEL: address, LAB_LABEL: self.id}):
-                if (found := await self.compose.inspect_container(str(row["Id"]), engine)) is not None:
-                    return replace(found, service=address.partition(":")[0])
+                if (facts := await self.compose.inspect_container(str(row["Id"]), engine)) is not None:
+                    return replace(facts, service=address.partition(":")[0])
         return None
 
     async def count_cores(self) -> int | None:
@@ -128,15 +128,15 @@ class DockerLab(Lab):
         return await self.compose.inspect_container(container, self.compose.engines.get(self.host))
 
     def find_control(self, container: str) -> Engine:
-        known = self.compose.has_listed(container) or self.host not in self.compose.engines
-        return self.compose.find_engine(container) if known else self.engine
+        is_known = self.compose.has_listed(container) or self.host not in self.compose.engines
+        return self.compose.find_engine(container) if is_known else self.engine
 
     async def observe(self, sink: SourceSink) -> None:
         await DockerSource(self.compose, sink.directory, sink.clock, sink.emit, sink.pace).run()
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, dict[str, Any]]:
-        inspected = await self.compose.inspect(container)
-        return parse_container(inspected, EngineEndpoint("", "")), inspected
+        inspection = await self.compose.inspect(container)
+        return parse_container(inspection, EngineEndpoint("", "")), inspection
 
     async def repair_instance(self, repair: str, container: InstanceFacts) -> str:
         if repair == "connect":
@@ -145,12 +145,12 @@ class DockerLab(Lab):
 
     async def _connect_container(self, engine: Engine, container: InstanceFacts) -> str:
         """Attach a container to every network of the others, under its own name."""
-        others = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
-        missing = sorted({n for c in others for n in c.networks} - set(container.networks))
+        neighbours = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
+        missing = sorted({n for c in neighbours for n in c.networks} - set(container.networks))
         for network in missing:
             await engine.connect(network, container.id, aliases=[container.service])
-        where = f"it is on {', '.join(missing)} again" if missing else "it is on every network of the others already"
-        return f"connect {container.service}: {where}"
+        message = f"it is on {', '.join(missing)} again" if missing else "it is on every network of the others already"
+        return f"connect {container.service}: {message}"
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.find_control(container).read_log_tail(container, lines)
@@ -167,26 +167,26 @@ class DockerLab(Lab):
     async def list_machines(self) -> list[Machine]:
         engines = self.compose.engines.values()
         answers = await asyncio.gather(*(e.read_info() for e in engines), return_exceptions=True)
-        found = []
+        machines = []
         for engine, info in zip(engines, answers, strict=True):
             if isinstance(info, dict):
                 name = engine.where.host or str(info.get("Name") or engine.where.url)
-                found.append(Machine(name, _parse_time(str(info.get("SystemTime", "")))))
+                machines.append(Machine(name, _parse_time(str(info.get("SystemTime", "")))))
             elif not isinstance(info, EngineError):
                 raise info
-        if not found:
+        if not machines:
             raise next(a for a in answers if isinstance(a, EngineError))
-        return found
+        return machines
 
     async def take_snapshot(self) -> dict[str, Any]:
         helpers = [r for e in self.compose.engines.values() for r in await e.list_containers({HELPER_LABEL: None})]
-        seen: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
+        snapshot: dict[str, Any] = {"helpers": sorted(str(r["Id"]) for r in helpers)}
         for container in await self.list_instances():
             raw = await self.compose.inspect(container.id)
             state = raw.get("State") or {}
             host = raw.get("HostConfig") or {}
             networks = (raw.get("NetworkSettings") or {}).get("Networks") or {}
-            seen[container.service] = {
+            snapshot[container.service] = {
                 "container": raw.get("Id"),
                 "state": {k: state.get(k) for k in ("Status", "Paused", "StartedAt", "Pid")},
                 "limits": {k: host.get(k) for k in _REVERTED_LIMITS},
@@ -195,7 +195,7 @@ class DockerLab(Lab):
                     n: (end.get("IPAddress"), sorted(end.get("Aliases") or ())) for n, end in networks.items()
                 },
             }
-        return seen
+        return snapshot
 
     async def disconnect(self) -> None:
         await self.close()

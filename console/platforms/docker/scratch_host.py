@@ -75,8 +75,8 @@ class DockerScratchHost(ScratchHost):
     async def list_ended(self, record: ScratchRecord) -> list[str]:
         servers = record.spec.server_names
         async with _open_engine(record.address) as engine:
-            found = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
-        return [server for server, facts in zip(servers, found, strict=True) if facts is None or not facts.running]
+            containers = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
+        return [server for server, facts in zip(servers, containers, strict=True) if facts is None or not facts.running]
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         async with _open_engine(record.address) as engine:
@@ -133,8 +133,8 @@ async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str
 
 def _choose_image(kind: str, spec: ScratchSpec) -> str:
     """Return the image of `pd` or `tikv`. Without a version, the variables of the shipped lab may name another."""
-    named = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
-    return named or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
+    named_image = "" if spec.version else os.environ.get(f"{kind.upper()}_IMAGE")
+    return named_image or f"pingcap/{kind}:{spec.tag or DEFAULT_TAG}"
 
 
 def _name_container(record: ScratchRecord, server: str) -> str:
@@ -171,21 +171,23 @@ def _build_command(server: str) -> list[str]:
 
 def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
     ports = record.ports[server]
-    published = {"20160/tcp": ports.client, "20180/tcp": ports.second}
+    published_ports = {"20160/tcp": ports.client, "20180/tcp": ports.second}
     memory = STORE_MEMORY_BYTES
     if server in MEMBER_NAMES:
-        published = {"2379/tcp": ports.client}
+        published_ports = {"2379/tcp": ports.client}
         memory = MEMBER_MEMORY_BYTES
     return {
         "Entrypoint": ["/bin/sh", "-c", _START, server],
         "Env": [f"CONFIG={record.spec.format_config(server)}", f"DATA={VOLUME}/{server}"],
         "Labels": {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"},
-        "ExposedPorts": {port: {} for port in published},
+        "ExposedPorts": {port: {} for port in published_ports},
         "Volumes": {VOLUME: {}},
         "NetworkingConfig": {"EndpointsConfig": {record.name: {"Aliases": [server]}}},
         "HostConfig": {
             "NetworkMode": record.name,
-            "PortBindings": {port: [{"HostIp": "127.0.0.1", "HostPort": str(at)}] for port, at in published.items()},
+            "PortBindings": {
+                port: [{"HostIp": "127.0.0.1", "HostPort": str(at)}] for port, at in published_ports.items()
+            },
             "Memory": memory,
             "MemorySwap": memory,
             "Ulimits": [{"Name": "nofile", "Soft": OPEN_FILES, "Hard": OPEN_FILES}],

@@ -28,16 +28,16 @@ async def find_lab(wanted: LabSelector) -> DockerLab:
     Raises NoClusterError if nothing was named and nothing is found, else OpenError and TlsError.
     """
     try:
-        where = find_engines(wanted.address, wanted.settings)
+        engine_choices = find_engines(wanted.address, wanted.settings)
     except PlatformError as error:
         raise OpenError(str(error), ExitCode.USAGE) from error
-    named = bool(wanted.project) or wanted.must_be_live or any(w.chosen for w in where)
-    if not named and not _is_engine_listening(where[0]):
+    is_named = bool(wanted.project) or wanted.must_be_live or any(w.chosen for w in engine_choices)
+    if not is_named and not _is_engine_listening(engine_choices[0]):
         raise NoClusterError("no Docker engine runs here (there is no socket, or nothing listens on it)")
-    engines = [Engine(w) for w in where]
+    engines = [Engine(w) for w in engine_choices]
     try:
-        projects_allowed = await _find_projects(wanted, engines, None if named else FIND_TIMEOUT_S)
-        project = _choose_project(wanted, projects_allowed, named)
+        projects_allowed = await _find_projects(wanted, engines, None if is_named else FIND_TIMEOUT_S)
+        project = _choose_project(wanted, projects_allowed, is_named)
         lab = await _narrow_to_cluster(await DockerLab.create(engines, project, wanted.settings), wanted)
         lab.is_simulated = await _are_simulated(engines)
     except Exception as error:
@@ -71,11 +71,11 @@ async def _narrow_to_cluster(lab: DockerLab, wanted: LabSelector) -> DockerLab:
         if wanted.cluster and wanted.cluster not in (c.service for c in containers):
             raise OpenError(f"--cluster: the project {lab.project} has no component {wanted.cluster!r}", ExitCode.USAGE)
         return lab
-    chosen = choose_cluster(clusters, lab.project, wanted.cluster)
-    name = lab.project + MEMBERS_MARK + ",".join(member.service for member in chosen.members)
-    narrowed = await DockerLab.create(lab.compose.engines.values(), name, wanted.settings)
-    narrowed.compose.hidden = frozenset().union(*(c.components for c in clusters)) - chosen.components
-    return narrowed
+    chosen_cluster = choose_cluster(clusters, lab.project, wanted.cluster)
+    name = lab.project + MEMBERS_MARK + ",".join(member.service for member in chosen_cluster.members)
+    narrowed_lab = await DockerLab.create(lab.compose.engines.values(), name, wanted.settings)
+    narrowed_lab.compose.hidden = frozenset().union(*(c.components for c in clusters)) - chosen_cluster.components
+    return narrowed_lab
 
 
 async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
@@ -86,11 +86,11 @@ async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout
             async with asyncio.timeout(timeout_s):
                 return await find_projects(engine, build_component_map(wanted.settings))
         except (PlatformError, TimeoutError) as error:
-            why = str(error) or f"no answer within {timeout_s:g} s"
+            reason = str(error) or f"no answer within {timeout_s:g} s"
             place = f"{clean_line(engine.where.url)} ({engine.where.source})"
-            raise OpenError(f"the Docker engine at {place} cannot be used: {why}") from error
+            raise OpenError(f"the Docker engine at {place} cannot be used: {reason}") from error
 
-    allowed: dict[str, bool] = {}
+    is_allowed_by_project: dict[str, bool] = {}
     failures: list[OpenError] = []
     for answer in await asyncio.gather(*map(ask, engines), return_exceptions=True):
         if isinstance(answer, OpenError):
@@ -98,10 +98,10 @@ async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout
         elif isinstance(answer, BaseException):
             raise answer
         else:
-            allowed |= {name: ok or allowed.get(name, False) for name, ok in answer.items()}
+            is_allowed_by_project |= {name: ok or is_allowed_by_project.get(name, False) for name, ok in answer.items()}
     if len(failures) == len(engines):
         raise OpenError("; ".join(map(str, failures)))
-    return allowed
+    return is_allowed_by_project
 
 
 def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], named: bool) -> str:
@@ -109,24 +109,25 @@ def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], name
     if wanted.project:
         if wanted.project in projects_allowed:
             return wanted.project
-        known = ", ".join(sorted(projects_allowed)) or "none"
+        known_projects = ", ".join(sorted(projects_allowed)) or "none"
         raise OpenError(
-            f"no project {wanted.project!r} with TiKV or PD containers runs on this engine (there are: {known})"
+            f"no project {wanted.project!r} with TiKV or PD containers runs on this engine (there are: "
+            f"{known_projects})"
         )
     candidates = sorted(p for p, ok in projects_allowed.items() if ok) or (sorted(projects_allowed) if named else [])
     if len(candidates) > 1:
-        meant = ", ".join(candidates)
-        raise OpenError(f"several clusters run here, choose one with --project: {meant}", ExitCode.USAGE)
+        candidate_names = ", ".join(candidates)
+        raise OpenError(f"several clusters run here, choose one with --project: {candidate_names}", ExitCode.USAGE)
     if candidates:
         return candidates[0]
-    others = (
+    unlabelled_text = (
         f" ({', '.join(sorted(projects_allowed))} has no label {ALLOW_LABEL}=true: name it with --project)"
         if projects_allowed
         else ""
     )
     error_type = OpenError if named else NoClusterError
     raise error_type(
-        f"no project with TiKV or PD containers runs on this engine{others}; `chaos-console up` starts one"
+        f"no project with TiKV or PD containers runs on this engine{unlabelled_text}; `chaos-console up` starts one"
     )
 
 

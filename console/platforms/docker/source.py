@@ -61,10 +61,10 @@ class DockerSource:
     def publish(self, host: str, containers: Sequence[InstanceFacts], report_ok: Callable[[], None]) -> None:
         """Pass on what a host's engine shows now, together with the containers of the other hosts."""
         self._unreachable.discard(host)
-        named = self._project.adopt(host, containers)
-        self._directory.update(named)
+        named_containers = self._project.adopt(host, containers)
+        self._directory.update(named_containers)
         report_ok()  # before the observation: whoever acts on that checks first whether monitoring works
-        self._emit_containers(named)
+        self._emit_containers(named_containers)
 
     def mark_unreachable(self, host: str) -> None:
         """Show the containers of a host as unobservable, where there are others to show. They may well run."""
@@ -130,11 +130,11 @@ class _EngineWatch:
         return self._probes.get_period(Poll.STATISTICS, share=self._pace.get_share())
 
     async def _list_repeatedly(self) -> None:
-        changed = True
+        has_changed = True
         while True:
             self._look.clear()
             try:
-                await self._list_instances(changed)
+                await self._list_instances(has_changed)
             except EngineError:
                 self._answered.clear()
                 self._source.mark_unreachable(self._host)
@@ -147,14 +147,14 @@ class _EngineWatch:
                 async with asyncio.timeout(self._clock.to_real_seconds(self._health.period_s)):
                     await self._look.wait()
                 await self._clock.sleep(0.1)  # a kill causes several events, which need only one look
-                changed = True
+                has_changed = True
             except TimeoutError:
-                changed = False
+                has_changed = False
 
     async def _list_instances(self, changed: bool) -> None:
-        listed = await list_project_containers(self._engine, self._project.name, self._project.mapping)
-        if changed or not self._is_unchanged(listed):
-            answers = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed))
+        listed_containers = await list_project_containers(self._engine, self._project.name, self._project.mapping)
+        if changed or not self._is_unchanged(listed_containers):
+            answers = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
             self._containers = [b for b in answers if b is not None]
             self._inspected = self._clock.now()
         self._source.publish(self._host, self._containers, self._health.report_ok)
@@ -192,8 +192,8 @@ class _EngineWatch:
     def _is_from_project(self, event: Mapping[str, Any]) -> bool:
         attributes = read_mapping(read_mapping(event.get("Actor")).get("Attributes"))
         if event.get("Type") == "network":
-            known = {f.id for f in self._directory.instances.values()}
-            return read_network_event(event)[0] in known
+            known_ids = {f.id for f in self._directory.instances.values()}
+            return read_network_event(event)[0] in known_ids
         if HELPER_LABEL in attributes or str(event.get("Action", "")).startswith("exec_"):
             return False
         if self._project.name == NO_COMPOSE_PROJECT:
@@ -226,12 +226,15 @@ def _read_count(values: Mapping[str, Any], name: str) -> int:
 
 def _trim_event(event: Mapping[str, Any], host: str) -> dict[str, Any]:
     """Return an event as a flight record holds it; among several hosts the container's name says which one it is on."""
-    kept = {k: event[k] for k in ("Type", "Action", "Actor", "time", "timeNano") if k in event}
+    kept_fields = {k: event[k] for k in ("Type", "Action", "Actor", "time", "timeNano") if k in event}
     if host and event.get("Type") == "container":
         actor = read_mapping(event.get("Actor"))
         attributes = dict(read_mapping(actor.get("Attributes")))
-        kept["Actor"] = {**actor, "Attributes": {**attributes, "name": _qualify_name(attributes.get("name"), host)}}
-    return kept
+        kept_fields["Actor"] = {
+            **actor,
+            "Attributes": {**attributes, "name": _qualify_name(attributes.get("name"), host)},
+        }
+    return kept_fields
 
 
 def _qualify_name(container: object, host: str) -> str:
@@ -243,10 +246,10 @@ def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
     """Return an engine's statistics as the flight record's counters, all zero for a stopped container."""
     cpu = read_mapping(sample.get("cpu_stats"))
     memory = read_mapping(sample.get("memory_stats"))
-    used = _read_count(memory, "usage")
-    kept = read_mapping(memory.get("stats"))
+    used_bytes = _read_count(memory, "usage")
+    memory_stats = read_mapping(memory.get("stats"))
     # The page cache that the kernel would give back is not in use: cgroup version 1, then 2, as `docker stats` does it.
-    cache = _read_count(kept, "total_inactive_file") or _read_count(kept, "inactive_file")
+    cache = _read_count(memory_stats, "total_inactive_file") or _read_count(memory_stats, "inactive_file")
     throttling = read_mapping(cpu.get("throttling_data"))
     networks = [read_mapping(n) for n in read_mapping(sample.get("networks")).values()]
     disk = [
@@ -256,7 +259,7 @@ def reduce_stats(sample: Mapping[str, Any]) -> dict[str, int]:
         "cpu_total_ns": _read_count(read_mapping(cpu.get("cpu_usage")), "total_usage"),
         "throttled_ns": _read_count(throttling, "throttled_time"),
         "throttled_periods": _read_count(throttling, "throttled_periods"),
-        "mem": used - cache if cache < used else used,
+        "mem": used_bytes - cache if cache < used_bytes else used_bytes,
         "mem_limit": _read_count(memory, "limit"),
         "rx_bytes": sum(_read_count(n, "rx_bytes") for n in networks),
         "tx_bytes": sum(_read_count(n, "tx_bytes") for n in networks),

@@ -72,22 +72,22 @@ TUNNEL_PERMISSIONS = tuple(
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     """Check permissions, consent and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.ask("GET", "/version"))
-    served = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
+    server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
     ways = PROXY_PERMISSIONS if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
     missing = [r for r, allowed in zip(permissions, await _review(lab, permissions), strict=True) if not allowed]
     all_there = DoctorCheck("rights", True, f"all {len(permissions)} that the console uses")
-    found = [DoctorCheck("kubernetes", True, served), *(_describe_permissions(missing) or [all_there])]
+    checks = [DoctorCheck("kubernetes", True, server_text), *(_describe_permissions(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
-        return found
+        return checks
     pods = await lab.list_instances()
     count = {role: sum(p.role is role for p in pods) for role in (Role.PD, Role.STORE, Role.LOAD)}
     text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
     if not count[Role.PD] or not count[Role.STORE]:
-        return [*found, await _explain_missing_pods(lab, text)]
-    found += [DoctorCheck("pods", True, text), _check_permission(lab)]
+        return [*checks, await _explain_missing_pods(lab, text)]
+    checks += [DoctorCheck("pods", True, text), _check_permission(lab)]
     return [
-        *found,
+        *checks,
         _check_zones(pods),
         *await _check_kinds(lab, pods),
         await _check_runtime(lab),
@@ -98,11 +98,16 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]:
     async def ask(permission: Permission) -> bool:
         resource, _, subresource = permission.resource.partition("/")
-        asked = {"verb": permission.verb, "group": permission.group, "resource": resource, "subresource": subresource}
+        attributes = {
+            "verb": permission.verb,
+            "group": permission.group,
+            "resource": resource,
+            "subresource": subresource,
+        }
         body = {
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SelfSubjectAccessReview",
-            "spec": {"resourceAttributes": {**asked, "namespace": lab.pods.namespace}},
+            "spec": {"resourceAttributes": {**attributes, "namespace": lab.pods.namespace}},
         }
         answer = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
         return read_mapping(answer.get("status")).get("allowed") is True
@@ -127,14 +132,16 @@ def _describe_permissions(missing: Sequence[Permission]) -> list[DoctorCheck]:
 
 async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
     """Explain that the namespace has no cluster: an API server lists the pods of one that does not exist as none."""
-    where = f"the namespace {lab.pods.namespace}"
+    location = f"the namespace {lab.pods.namespace}"
     try:
         await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
     except PlatformError as error:
         if error.missing:
-            return DoctorCheck("pods", False, f"{where} does not exist", "name another one: --namespace NS")
-    named = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
-    return DoctorCheck("pods", False, f"{where} has {text}{named}", "name another one: --namespace NS, --cluster NAME")
+            return DoctorCheck("pods", False, f"{location} does not exist", "name another one: --namespace NS")
+    cluster_text = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
+    return DoctorCheck(
+        "pods", False, f"{location} has {text}{cluster_text}", "name another one: --namespace NS, --cluster NAME"
+    )
 
 
 def _check_permission(lab: KubeLab) -> DoctorCheck:
@@ -168,15 +175,15 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[Doct
 
     errors = dict(zip(OBJECT_KINDS, await asyncio.gather(*(try_kind(k) for k in OBJECT_KINDS)), strict=True))
     fine = [kind.spec.kind for kind, why in errors.items() if not why]
-    found = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
+    checks = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
     reasons: dict[str, list[str]] = {}
     for kind, why in errors.items():
         if why:
             reasons.setdefault(why, []).append(kind.spec.kind)
     if reasons.pop(_NO_WEBHOOK, None):
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
-        found.append(DoctorCheck("faults", False, _NO_WEBHOOK, remedy))
-    return [*found, *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
+        checks.append(DoctorCheck("faults", False, _NO_WEBHOOK, remedy))
+    return [*checks, *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
 
 
 async def _check_runtime(lab: KubeLab) -> DoctorCheck:
@@ -208,8 +215,8 @@ async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
     except PlatformError:
         return []
     settings = [e for c in _list_containers(controller) for e in read_list(c.get("env"))]
-    marked = read_mapping(read_mapping(namespace.get("metadata")).get("annotations")).get(FILTER_ANNOTATION)
-    if marked == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
+    filter_annotation = read_mapping(read_mapping(namespace.get("metadata")).get("annotations")).get(FILTER_ANNOTATION)
+    if filter_annotation == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
         return []
     remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
     return [DoctorCheck("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]

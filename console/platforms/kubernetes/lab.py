@@ -62,8 +62,8 @@ class KubeLab(Lab):
         return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
-        inspected = await self.pods.inspect(container)
-        return parse_pod(inspected, self.pods.permissions), inspected
+        inspection = await self.pods.inspect(container)
+        return parse_pod(inspection, self.pods.permissions), inspection
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         return await self.pods.read_log_tail(container, lines)

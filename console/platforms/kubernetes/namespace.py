@@ -101,15 +101,15 @@ class KubePods:
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
         """Return the cluster's pods, sorted by name, with ports that can be reached from here."""
-        keyed = {self._get_key(pod): pod for pod in pods}
-        read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in keyed.items()}
-        ours = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
-        self._pods = {f.id: keyed[key] for key, f in ours.items()}
-        allow_files_for(len(ours))
-        for node in {f.host for f in ours.values() if not f.zone} - self._labels_by_node.keys():
+        pods_by_key = {self._get_key(pod): pod for pod in pods}
+        read = {key: self._facts.get(key) or parse_pod(pod, self.permissions) for key, pod in pods_by_key.items()}
+        own_pods = {key: f for key, f in read.items() if f.role is not Role.OTHER and self.cluster in ("", f.project)}
+        self._pods = {f.id: pods_by_key[key] for key, f in own_pods.items()}
+        allow_files_for(len(own_pods))
+        for node in {f.host for f in own_pods.values() if not f.zone} - self._labels_by_node.keys():
             if not await self.read_node_labels(node):
                 break  # the others would fail alike
-        self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in ours.items()}
+        self._facts = {key: f if f.published and f.zone else await self._publish(f) for key, f in own_pods.items()}
         return sorted(self._facts.values(), key=lambda f: natural_sort_key(f.service))
 
     def _get_key(self, pod: Mapping[str, Any]) -> tuple[str, ...]:
@@ -205,21 +205,25 @@ class KubePods:
     async def _read_log(self, uid: str, lines: int, *, follow: bool, previous: bool = False) -> AsyncIterator[str]:
         pod = self.get_pod(uid)
         name = _get_name(pod)
-        asked = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
+        query = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
         if previous:
-            asked["previous"] = "true"
-        async with self.api.open("GET", f"{self.path}/{name}/log", parameters=asked) as answer:
+            query["previous"] = "true"
+        async with self.api.open("GET", f"{self.path}/{name}/log", parameters=query) as answer:
             if answer.status != 200:
                 raise PlatformError(f"the log of {name} cannot be read: HTTP {answer.status}", answer.status)
-            rest = b""
+            partial_line = b""
             async for piece in answer.content.iter_any():
-                *whole, rest = (rest + piece).split(b"\n")
+                *whole, partial_line = (partial_line + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")
-                if len(rest) > LOG_LINE_LIMIT:  # a panic has its message before its backtrace, and its place after it
-                    rest = rest[: LOG_LINE_LIMIT // 2] + rest[-LOG_LINE_LIMIT // 2 :].lstrip(b'\\"')
-            if rest:
-                yield rest.decode("utf-8", "replace")
+                if (
+                    len(partial_line) > LOG_LINE_LIMIT
+                ):  # a panic has its message before its backtrace, and its place after it
+                    partial_line = partial_line[: LOG_LINE_LIMIT // 2] + partial_line[-LOG_LINE_LIMIT // 2 :].lstrip(
+                        b'\\"'
+                    )
+            if partial_line:
+                yield partial_line.decode("utf-8", "replace")
 
     async def close(self) -> None:
         """Close the ports and the connections to the API server."""

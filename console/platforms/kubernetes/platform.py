@@ -156,23 +156,25 @@ class KubePlatform(Platform[KubeLab]):
 async def _require_one_cluster(lab: KubeLab) -> None:
     """Raise OpenError unless the pods of the lab are those of exactly one cluster."""
     pods = lab.pods
-    found = await lab.list_instances()
-    if not any(c.role in VOTING_ROLES for c in found):
+    instances = await lab.list_instances()
+    if not any(c.role in VOTING_ROLES for c in instances):
         of = f" of the cluster {pods.cluster!r}" if pods.cluster else ""
         raise OpenError(
             f"the namespace {pods.namespace!r} has no pod of PD or TiKV{of} (context {pods.api.access.context})"
         )
-    if len({p.project for p in found if p.role is Role.PD}) > 1 and (clusters := await list_clusters(lab, found)):
+    if len({p.project for p in instances if p.role is Role.PD}) > 1 and (
+        clusters := await list_clusters(lab, instances)
+    ):
         raise build_choice_error(
             f"the namespace {pods.namespace}", "--cluster", [c.members[0].project for c in clusters]
         )
 
 
 async def _list_orphans(lab: KubeLab, live: Collection[str]) -> list[tuple[Mapping[str, Any], Orphan]]:
-    found = []
+    orphans = []
     for chaos in await chaos_objects.list_objects(lab.pods):
         metadata = read_mapping(chaos.get("metadata"))
         injection = str(read_mapping(metadata.get("labels")).get(chaos_objects.INJECTION_LABEL, ""))
         if injection not in live and not chaos_objects.is_of_another(lab, read_mapping(metadata.get("annotations"))):
-            found.append((chaos, Orphan("object", "", str(metadata.get("name")), injection)))
-    return found
+            orphans.append((chaos, Orphan("object", "", str(metadata.get("name")), injection)))
+    return orphans

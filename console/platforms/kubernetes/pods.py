@@ -53,13 +53,13 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
     state = _find_status(status, str(container.get("name", "")))
     present = read_mapping(state.get("state"))
     running = read_mapping(present.get("running"))
-    ended = read_mapping(present.get("terminated"))
-    waiting = read_mapping(present.get("waiting"))
-    last = ended or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
+    terminated_state = read_mapping(present.get("terminated"))
+    waiting_state = read_mapping(present.get("waiting"))
+    last = terminated_state or read_mapping(read_mapping(state.get("lastState")).get("terminated"))
     if running and _PAUSE_IMAGE.search(str(state.get("image"))):
-        ended = last or running
+        terminated_state = last or running
         running = {}
-    reason = "" if running else _find_reason(status, container, waiting, last)
+    reason = "" if running else _find_reason(status, container, waiting_state, last)
     return InstanceFacts(
         id=str(metadata.get("uid", "")),
         name=name,
@@ -68,7 +68,9 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
         project=labels.get(CLUSTER_LABEL, ""),
         image=str(state.get("image") or container.get("image") or ""),
         command=command,
-        state=_name_state(is_running=bool(running), has_ended=bool(ended), waits_again=bool(waiting and last)),
+        state=_name_state(
+            is_running=bool(running), has_ended=bool(terminated_state), waits_again=bool(waiting_state and last)
+        ),
         running=bool(running),
         paused=False,
         exit_code=parse_whole(last.get("exitCode")) or 0,
@@ -96,9 +98,11 @@ def _find_reason(
     if _PAUSE_IMAGE.search(str(container.get("image"))):  # the code is then that of the kubelet's failure to start it
         return "was given an image that does nothing"
     conditions = [read_mapping(c) for c in read_list(status.get("conditions"))]
-    unplaced = next((c for c in conditions if (c.get("type"), c.get("status")) == ("PodScheduled", "False")), {})
+    unscheduled_condition = next(
+        (c for c in conditions if (c.get("type"), c.get("status")) == ("PodScheduled", "False")), {}
+    )
     for verb, cause in (
-        ("is Pending", unplaced),
+        ("is Pending", unscheduled_condition),
         ("was ended", status if status.get("phase") == "Failed" else {}),
         ("cannot start", waiting if waiting.get("reason") not in _BASELINE_WAITS else {}),
         ("cannot start", last if last.get("reason") in ("StartError", "ContainerCannotRun") else {}),
@@ -128,11 +132,11 @@ def get_container_name(pod: Mapping[str, Any]) -> str:
 
 def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -> tuple[Role, Mapping[str, Any]]:
     """Return the pod's role and the container that gives it: by the operator's label, a port, or the program."""
-    found = [read_mapping(c) for c in containers]
+    container_specs = [read_mapping(c) for c in containers]
     component = str(labels.get(COMPONENT_LABEL, ""))
     if component in ROLE_BY_FAMILY:
-        return ROLE_BY_FAMILY[component], next((c for c in found if c.get("name") == component), {})
-    for container in found:
+        return ROLE_BY_FAMILY[component], next((c for c in container_specs if c.get("name") == component), {})
+    for container in container_specs:
         ports = [read_mapping(p).get("containerPort") for p in read_list(container.get("ports"))]
         command = [str(w) for key in ("command", "args") for w in read_list(container.get(key))]
         names = (component, str(container.get("name")), str(container.get("image")), *command[:3])
@@ -143,7 +147,7 @@ def _find_main_container(labels: Mapping[str, Any], containers: Sequence[Any]) -
             return role, container
         if (role := find_program_role(str(container.get("image", "")), command)) is not Role.OTHER:
             return role, container
-    return Role.OTHER, found[0] if found else {}
+    return Role.OTHER, container_specs[0] if container_specs else {}
 
 
 def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]:
@@ -153,10 +157,10 @@ def _find_status(status: Mapping[str, Any], container: str) -> Mapping[str, Any]
 
 def _read_permissions(labels: Mapping[str, str], permissions: Mapping[str, str]) -> dict[str, str]:
     """Return the console's own labels in their usual form: a namespace allows, a pod may refuse."""
-    allowed = {labels.get(name, "true").lower() for name in (ALLOW_LABEL, to_kube_label(ALLOW_LABEL))}
-    given = permissions.get(ALLOW_LABEL, "").lower()
+    allow_values = {labels.get(name, "true").lower() for name in (ALLOW_LABEL, to_kube_label(ALLOW_LABEL))}
+    permission = permissions.get(ALLOW_LABEL, "").lower()
     return {
-        ALLOW_LABEL: "true" if given == "true" and allowed == {"true"} else "false",
+        ALLOW_LABEL: "true" if permission == "true" and allow_values == {"true"} else "false",
         ENVIRONMENT_LABEL: permissions.get(ENVIRONMENT_LABEL, "") or labels.get(to_kube_label(ENVIRONMENT_LABEL), ""),
     }
 
@@ -186,8 +190,8 @@ def _list_addresses(
     if group:
         in_namespace = f"{host}.{group}.{namespace}"
         full = [f"{host}.{group}", in_namespace, f"{in_namespace}.svc", f"{in_namespace}.svc.cluster.local"]
-    found = (name, *full, str(status.get("podIP", "")), *list_advertised_addresses(command))
-    return tuple(dict.fromkeys(a for a in found if a))
+    all_names = (name, *full, str(status.get("podIP", "")), *list_advertised_addresses(command))
+    return tuple(dict.fromkeys(a for a in all_names if a))
 
 
 def list_ports(role: Role) -> list[str]:

@@ -48,17 +48,17 @@ class PodSource:
             group.create_task(self._publish_changes())
 
     async def _list_and_watch(self) -> None:
-        listed = self._first_list
+        pod_list = self._first_list
         self._first_list = None
-        if listed is None:
+        if pod_list is None:
             await self._pods.read_permissions()
-        pods, version = listed or await self._pods.list_pods()
+        pods, version = pod_list or await self._pods.list_pods()
         self._is_watching = True
         self._known = {_get_name(p): p for p in pods}
         self._changed.set()
         try:
             async with asyncio.TaskGroup() as group:
-                checking = group.create_task(self._check_server())
+                checking_task = group.create_task(self._check_server())
                 try:
                     while True:
                         async with asyncio.timeout(WATCH_S + WATCH_GRACE_S):
@@ -66,7 +66,7 @@ class PodSource:
                 except (OutdatedError, TimeoutError):
                     return  # the supervisor begins anew
                 finally:
-                    checking.cancel()
+                    checking_task.cancel()
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from errors  # its message is shown to the operator
         finally:
@@ -89,13 +89,13 @@ class PodSource:
 
         Returns the version from which to go on. Raises OutdatedError.
         """
-        asked = {
+        query = {
             "watch": "true",
             "allowWatchBookmarks": "true",
             "resourceVersion": version,
             "timeoutSeconds": str(WATCH_S),
         }
-        async for change in self._read_changes(asked):
+        async for change in self._read_changes(query):
             kind = str(change.get("type"))
             pod = read_mapping(change.get("object"))
             if kind == "ERROR":
@@ -119,12 +119,12 @@ class PodSource:
                 await wait_as_asked(answer)
                 return
             if answer.status != 200:
-                why = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
-                raise PlatformError(f"the pods cannot be watched: {why}", answer.status)
-            rest = b""
+                reason = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
+                raise PlatformError(f"the pods cannot be watched: {reason}", answer.status)
+            partial_line = b""
             async for piece in answer.content.iter_any():
-                *lines, rest = (rest + piece).split(b"\n")
-                caps.KUBE_OBJECT.check_size(len(rest))
+                *lines, partial_line = (partial_line + piece).split(b"\n")
+                caps.KUBE_OBJECT.check_size(len(partial_line))
                 for line in lines:
                     if line.strip():
                         yield read_mapping(json_text.decode_json(line, caps.KUBE_OBJECT))

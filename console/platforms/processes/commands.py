@@ -50,11 +50,11 @@ def allow(local: str | None, tiup: str | None, yes: bool, revoke: bool, as_json:
         raise CommandError(message, ExitCode.USAGE)
     if not yes and not revoke:
         _request_operator(lab, servers)
-    who = describe_operator()
+    operator = describe_operator()
     row = {"lab": lab.id, "cluster_id": lab.cluster_id, "servers": servers}
-    run_async(query_database(lambda db: audit.append(db, who, "revoke" if revoke else "allow", row)))
+    run_async(query_database(lambda db: audit.append(db, operator, "revoke" if revoke else "allow", row)))
     try:
-        lab.set_allowed(not revoke, who)
+        lab.set_allowed(not revoke, operator)
     except OSError as error:
         raise CommandError(f"the consent cannot be recorded: {error}", ExitCode.NOT_RUN) from error
     if as_json:
@@ -80,7 +80,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         lab = await ProcessPlatform().find_lab(LabSelector(address, settings=load_settings()))
         try:
             lab.sees_all_users = True
-            listed = await lab.list_anew()
+            instances = await lab.list_anew()
             await lab.wait_for_cluster_id()
         finally:
             await lab.disconnect()
@@ -92,7 +92,7 @@ async def _find_cluster(address: str) -> tuple[ProcessLab, list[str]]:
         raise CommandError(str(error), ExitCode.USAGE) from error
     if not lab.cluster_id:
         raise CommandError(lab.missing_permission, ExitCode.UNREACHABLE)
-    return lab, [_describe_server(lab, facts) for facts in listed]
+    return lab, [_describe_server(lab, facts) for facts in instances]
 
 
 def _describe_server(lab: ProcessLab, facts: InstanceFacts) -> str:

@@ -59,13 +59,13 @@ def find_unit(group: str) -> Unit | None:
 
 def list_groups(pid: int) -> list[str]:
     """Return the folders of a process's groups, without those that a fault has made. Raises OSError."""
-    unified = MOUNT if os.path.exists(f"{MOUNT}/cgroup.controllers") else f"{MOUNT}/unified"
+    unified_mount = MOUNT if os.path.exists(f"{MOUNT}/cgroup.controllers") else f"{MOUNT}/unified"
     groups = []
     for line in os.fsdecode(Path(f"/proc/{pid}/cgroup").read_bytes()).split("\n"):
         if line.count(":") < 2:
             continue
         _, controllers, path = line.split(":", 2)
-        root = f"{MOUNT}/{controllers.removeprefix('name=')}" if controllers else unified
+        root = f"{MOUNT}/{controllers.removeprefix('name=')}" if controllers else unified_mount
         if ".." not in path.split("/"):  # it lies outside of what this process can see
             groups.append(root + path.partition(f"/{NAME_PREFIX}")[0].rstrip("/"))
     return groups

@@ -184,15 +184,15 @@ def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]
 
     A microservice of PD has the role OTHER, and the name of its service.
     """
-    found = []
+    servers = []
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error, OSError):
             if not _may_be_server(pid):
                 continue
             process = psutil.Process(pid)
             if identify_process(process) not in known and (server := _read_if_server(process)):
-                found.append(server)
-    return sorted(found, key=lambda server: server.instance.dialled)
+                servers.append(server)
+    return sorted(servers, key=lambda server: server.instance.dialled)
 
 
 def examine_server(server: LocalServer) -> LocalServer:
@@ -277,20 +277,20 @@ def _read_server(process: psutil.Process, role: Role, command: list[str]) -> Loc
     flags = _read_options(command)
     config = _find_config(flags)
     in_file = _read_config(user, os.path.join(folder, config)) if config else {}
-    given = in_file | flags  # an option overrides the file, as it does for the server
-    log_place = _read_first(given, _LOG_PLACES)
-    data_place = _read_first(given, _DATA_PLACES)
+    given_options = in_file | flags  # an option overrides the file, as it does for the server
+    log_place = _read_first(given_options, _LOG_PLACES)
+    data_place = _read_first(given_options, _DATA_PLACES)
     log = os.path.join(folder, log_place) if log_place else errors
     data = os.path.join(folder, data_place) if data_place else folder
-    name = given.get("name") or os.path.basename(data.removesuffix("/data"))
-    instance = replace(_read_addresses(role, given), name=name, log=log, data=data, errors=errors)
+    name = given_options.get("name") or os.path.basename(data.removesuffix("/data"))
+    instance = replace(_read_addresses(role, given_options), name=name, log=log, data=data, errors=errors)
     playground = _find_playground(process, folder)
     return LocalServer(
         instance,
         identify_process(process),
         format_start(process),
         tuple(command),
-        pd=_list_pd_addresses(instance, given),
+        pd=_list_pd_addresses(instance, given_options),
         folder=folder,
         environment=environment,
         output=output,
@@ -322,29 +322,29 @@ def _read_addresses(role: Role, given: Mapping[str, str]) -> ServerSpec:
     advertised_host = _read_first(given, _HOST_PLACES)
     own_host = given.get("host", "")
     client = complete_address(_read_first(given, _CLIENT_PLACES), advertised_host, default_port)
-    listening = complete_address(_read_first(given, _LISTENING_PLACES), own_host, default_port)
+    listen_address = complete_address(_read_first(given, _LISTENING_PLACES), own_host, default_port)
     status_host = _read_first(given, ("status-host", "status.status-host")) or own_host
     status = complete_address(_read_first(given, _STATUS_PLACES), status_host, role.traits.port)
     if role is Role.TICDC:
-        status = listening
-    dialled = [client]
+        status = listen_address
+    dial_addresses = [client]
     if role is Role.PD:
-        dialled.append(complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT))
+        dial_addresses.append(complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT))
     named = [text for place in _ALIAS_PLACES for text in given.get(place, "").split(",") if text]
-    aliases = dict.fromkeys((listening, *(complete_address(text, "", role.traits.port) for text in named)))
-    return ServerSpec("", role, tuple(dialled), status, listening=listening, aliases=tuple(aliases))
+    aliases = dict.fromkeys((listen_address, *(complete_address(text, "", role.traits.port) for text in named)))
+    return ServerSpec("", role, tuple(dial_addresses), status, listening=listen_address, aliases=tuple(aliases))
 
 
 def _list_pd_addresses(instance: ServerSpec, given: Mapping[str, str]) -> tuple[str, ...]:
     """Return the addresses by which a server knows its PD; none for a TiDB with a storage of its own."""
     if instance.role is Role.PD:
         return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
-    named = _read_first(given, _PD_PLACES)
+    pd_option = _read_first(given, _PD_PLACES)
     if instance.role is Role.TIDB:
-        named = given.get("path", "").partition("?")[0]
-        if given.get("store", "").lower() != "tikv" or not named:
+        pd_option = given.get("path", "").partition("?")[0]
+        if given.get("store", "").lower() != "tikv" or not pd_option:
             return ()
-    return tuple(complete_address(address, "", Role.PD.traits.port) for address in named.split(","))
+    return tuple(complete_address(address, "", Role.PD.traits.port) for address in pd_option.split(","))
 
 
 def _read_outputs(process: psutil.Process) -> dict[int, str]:

@@ -92,19 +92,19 @@ HostUndoT = TypeVar("HostUndoT", bound=HostUndo)
 
 async def check_need(shell: Shell, need: str) -> Availability:
     """Return whether a host has one of `HOST_NEEDS`. Raises PlatformError if it does not answer."""
-    wanted = HOST_NEEDS[need]
+    requirement = HOST_NEEDS[need]
     try:
-        await shell.run(f"{wanted.script} || exit 1", as_root=True)
+        await shell.run(f"{requirement.script} || exit 1", as_root=True)
     except PlatformError as error:
         if error.retryable or isinstance(error, LoginError):
             raise
         cause = str(error).removeprefix(f"{shell.title}: ")
-        reason = f"{shell.title} {wanted.missing}"
+        reason = f"{shell.title} {requirement.missing}"
         if not cause.startswith("exit code"):
             reason += f" ({cause})"
         if "must have a tty" in cause:
             return Availability(False, reason, "turn off `requiretty` for this user in sudoers")
-        return Availability(False, reason, wanted.remedy)
+        return Availability(False, reason, requirement.remedy)
     return Availability(True)
 
 
@@ -144,31 +144,33 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
     async def apply(self, lab: ProcessLab, undo: HostUndoT) -> None:
         await require_same_process(lab, undo)
         shells = _list_shells(lab, undo)
-        undoing = self.build_undoing(undo)
+        undo_script = self.build_undoing(undo)
         # Every host has its timer before any has the fault, so a console that dies in between leaves nothing.
         for shell in shells:
-            await shell.arm_timer(undo["id"], undo["seconds"], undoing, as_root=True, helper=self.build_helper(undo))
+            await shell.arm_timer(
+                undo["id"], undo["seconds"], undo_script, as_root=True, helper=self.build_helper(undo)
+            )
         for shell in shells:
             await self.apply_on(shell, undo)
 
     async def _list_holding(self, lab: ProcessLab, undo: HostUndoT) -> list[Shell]:
         shells = _list_shells(lab, undo)
-        shown = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
-        return [shell for shell, text in zip(shells, shown, strict=True) if text.strip()]
+        outputs = await asyncio.gather(*(shell.run(self.build_showing(undo), as_root=True) for shell in shells))
+        return [shell for shell, text in zip(shells, outputs, strict=True) if text.strip()]
 
     async def check_effect(self, lab: ProcessLab, undo: HostUndoT) -> str:
-        holding = await self._list_holding(lab, undo)
-        if len(holding) < len(undo["hosts"]):
+        holding_hosts = await self._list_holding(lab, undo)
+        if len(holding_hosts) < len(undo["hosts"]):
             raise NoEffectError("the host does not show it")
-        return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding)}"
+        return f"{self.spec.title.lower()} is in effect on {', '.join(shell.title for shell in holding_hosts)}"
 
     async def find_end(self, lab: ProcessLab, undo: HostUndoT) -> str:
         return await find_restart(lab, undo)
 
     async def revert(self, lab: ProcessLab, undo: HostUndoT) -> None:
         shells = _list_shells(lab, undo)
-        undoing = self.build_undoing(undo)
-        reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undoing) for shell in shells)
+        undo_script = self.build_undoing(undo)
+        reverts = (shell.cancel_timer(undo["id"], as_root=True, undo=undo_script) for shell in shells)
         for result in await asyncio.gather(*reverts, return_exceptions=True):  # a silent host keeps no other waiting
             if result is not None:
                 raise result
@@ -181,8 +183,8 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         await lab.end_signal(of_signal)
 
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
-        if holding := await self._list_holding(lab, undo):
-            return [Check(False, f"it is still there on {holding[0].title}", final=False)]
+        if holding_hosts := await self._list_holding(lab, undo):
+            return [Check(False, f"it is still there on {holding_hosts[0].title}", final=False)]
         if not (facts := await require_instance(lab, undo)).running:
             raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
         return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]

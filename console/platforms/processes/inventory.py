@@ -72,8 +72,8 @@ class Inventory:
     def list_notes(self) -> list[str]:
         """Return a sentence for each difference between the file and the servers that are watched."""
         notes = []
-        if unwatched := self.deployment.unwatched:
-            notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched)}")
+        if unwatched_roles := self.deployment.unwatched:
+            notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched_roles)}")
         if self._departed:
             notes.append(f"PD has taken {self._name_all(self._departed)} out, which meta.yaml still lists")
         if self._unstarted:
@@ -119,17 +119,19 @@ class Inventory:
         """Ask PD, at intervals, whether the servers that are scaled in or do not run are still its own."""
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
-        doubted = (scaled_in | self._ended | self._departed) & rows.keys()
+        unverified_ids = (scaled_in | self._ended | self._departed) & rows.keys()
         if self._departures_read_at == -math.inf:  # the unit of a tombstone may still run
-            doubted |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
+            unverified_ids |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
         is_due = time.monotonic() - self._departures_read_at >= membership.DEPARTURE_PERIOD_S
-        if not doubted or not is_due or not self._reached:
+        if not unverified_ids or not is_due or not self._reached:
             return
         self._departures_read_at = time.monotonic()
-        members = [server for server in self.list_present() if server.role is Role.PD and server.id not in doubted]
+        members = [
+            server for server in self.list_present() if server.role is Role.PD and server.id not in unverified_ids
+        ]
         # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
         listed_by_pd = await membership.read_membership(
-            pd, members, [self.get_instance(server_id) for server_id in doubted], scaled_in | self._departed
+            pd, members, [self.get_instance(server_id) for server_id in unverified_ids], scaled_in | self._departed
         )
         self._departed = (
             (self._departed - listed_by_pd.listed) | listed_by_pd.departed

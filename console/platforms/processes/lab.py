@@ -97,9 +97,9 @@ class ProcessLab(Lab, ProcessControl):
     def at_host(self, host: str) -> Self:
         if host == self.here:
             return self
-        moved = copy.copy(self)
-        moved.here = host
-        return moved
+        lab_copy = copy.copy(self)
+        lab_copy.here = host
+        return lab_copy
 
     def find_control(self, container: str) -> ProcessControl:
         return self

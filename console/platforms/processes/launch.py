@@ -78,8 +78,8 @@ def _run_like(server: LocalServer, script: str, more: tuple[str, ...] | list[str
     errors = server.output or os.devnull
     is_of_old_roster = server.standard_output is None  # which knew one file for both
     output = errors if is_of_old_roster else (server.standard_output or os.devnull)
-    named = server.command[0]
-    arguments = [server.folder, server.program or named, output, errors, playground, named, *more]
+    program_name = server.command[0]
+    arguments = [server.folder, server.program or program_name, output, errors, playground, program_name, *more]
     prepare = None
     if server.settings is not None:
         libc = ctypes.CDLL(None, use_errno=True)
@@ -155,15 +155,15 @@ def _is_piped(pid: int) -> bool:
 
 def _list_confinements(pid: int, uid: int) -> Iterator[str]:
     status = read_proc_status(pid)
-    own = read_proc_status(os.getpid())
+    own_status = read_proc_status(os.getpid())
     has_own_view = any(os.readlink(f"/proc/{pid}/ns/{n}") != os.readlink(f"/proc/self/ns/{n}") for n in _NAMESPACES)
     if has_own_view or os.readlink(f"/proc/{pid}/root") != "/":
         yield "it has a root folder or a namespace of its own"
-    if any(status.get(name) != own.get(name) for name in ("Seccomp", "Seccomp_filters")):
+    if any(status.get(name) != own_status.get(name) for name in ("Seccomp", "Seccomp_filters")):
         yield "it has another seccomp filter than the console"
-    if _has_other_capabilities(status, own, uid):
+    if _has_other_capabilities(status, own_status, uid):
         yield "it has other capabilities than a new process would"
-    if own.get("NoNewPrivs") == "1" and status.get("NoNewPrivs") == "0":
+    if own_status.get("NoNewPrivs") == "1" and status.get("NoNewPrivs") == "0":
         yield "the console runs with NoNewPrivs, and it does not"
     if "(enforce)" in (profile := _read_profile(pid)) and profile != _read_profile(os.getpid()):
         yield "it has an AppArmor profile"
@@ -175,8 +175,8 @@ def _has_other_capabilities(status: Mapping[str, str], own: Mapping[str, str], u
     if uid == 0:
         return status["CapEff"] != own["CapEff"]
     # The capabilities of its program's file come back with it; ambient ones are inherited.
-    inherited = "0" if os.geteuid() == 0 else own.get("CapAmb", "0")
-    return bool(int(status.get("CapAmb", "0"), 16) & ~int(inherited, 16))
+    inherited_capabilities = "0" if os.geteuid() == 0 else own.get("CapAmb", "0")
+    return bool(int(status.get("CapAmb", "0"), 16) & ~int(inherited_capabilities, 16))
 
 
 def _read_profile(pid: int) -> str:

@@ -97,28 +97,28 @@ class Limit(HostFault[LimitUndo]):
         word = FaultWord(self.spec.kind)
         files = _LIMIT_FILES[word]
         controller = files.v2.controller
-        shown = await _read_group(lab, target, word)
-        if not parse_whole(shown.get("processes")):
+        group_output = await _read_group(lab, target, word)
+        if not parse_whole(group_output.get("processes")):
             raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
-        home = check_group(shown["group"])
-        is_v2 = shown.get("version") == "2"
-        is_alone = shown["processes"] == "1" and "before" in shown
+        home = check_group(group_output["group"])
+        is_v2 = group_output.get("version") == "2"
+        is_alone = group_output["processes"] == "1" and "before" in group_output
         if word is FaultWord.MEMORY and not is_alone:
             raise PlatformError(
                 f"{target.service} shares its control group, and memory that it has cannot be moved to another"
             )
-        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(shown.get("disk", "")):
+        if word is FaultWord.DISK_SLOW and not DEVICE_PATTERN.fullmatch(group_output.get("disk", "")):
             raise PlatformError(f"the data of {target.service} is on no block device")
-        if not _LIMIT_PATTERN.fullmatch(shown.get("before", "")):
+        if not _LIMIT_PATTERN.fullmatch(group_output.get("before", "")):
             raise PlatformError(f"the present limit of {target.service} is not understood")
-        text = _format_limit(word, spec, shown, is_v2=is_v2, is_alone=is_alone)
+        text = _format_limit(word, spec, group_output, is_v2=is_v2, is_alone=is_alone)
         plan: LimitUndo = {
             **self.plan_timer(target, spec),
             "home": home,
             "group": home,
             "file": files.v2.name if is_v2 else files.v1.name,
             "limit": text.limit,
-            "before": shown.get("before") or text.no_limit,
+            "before": group_output.get("before") or text.no_limit,
         }
         if word is FaultWord.MEMORY:  # the limit may end the process
             plan = {**plan, **await lab.plan_signal(target, spec, ends_process=True)}
@@ -126,11 +126,11 @@ class Limit(HostFault[LimitUndo]):
             return plan
         if not is_v2:
             return {**plan, "group": f"{home}/{NAME_PREFIX}{spec.id}"}
-        if by_unit := _plan_unit_limit(plan, word, spec, shown):
+        if by_unit := _plan_unit_limit(plan, word, spec, group_output):
             return by_unit
-        if "giver" in shown:
-            return {**plan, "group": f"{check_group(shown['giver'])}/{NAME_PREFIX}{spec.id}"}
-        if "known" not in shown:
+        if "giver" in group_output:
+            return {**plan, "group": f"{check_group(group_output['giver'])}/{NAME_PREFIX}{spec.id}"}
+        if "known" not in group_output:
             raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
         raise PlatformError(
             f"the controller {controller} is not enabled on the host of {target.service}; "
@@ -149,9 +149,11 @@ class Limit(HostFault[LimitUndo]):
     def build_undoing(self, undo: LimitUndo) -> str:
         if "unit" in undo:
             # systemd keeps even an empty setting as a file until the next boot.
-            kept = quote(f"/run/systemd/system.control/{undo['unit']}.d")
-            removing = f"rm -f {kept}/50-{quote(undo['property'])}.conf; rmdir {kept} 2>/dev/null || :"
-            return f"{_format_property(undo, '')}\n{removing}\nsystemctl daemon-reload"
+            drop_in_folder = quote(f"/run/systemd/system.control/{undo['unit']}.d")
+            remove_script = (
+                f"rm -f {drop_in_folder}/50-{quote(undo['property'])}.conf; rmdir {drop_in_folder} 2>/dev/null || :"
+            )
+            return f"{_format_property(undo, '')}\n{remove_script}\nsystemctl daemon-reload"
         if undo["group"] == undo["home"]:
             return f"[ ! -e {_quote_file(undo)} ] || printf '%s\\n' {quote(undo['before'])} >{_quote_file(undo)}"
         home = f'home={quote(undo["home"])}; while [ ! -d "$home" ]; do home=${{home%/*}}; done'  # it may have ended
@@ -172,8 +174,10 @@ class Limit(HostFault[LimitUndo]):
             await self.start_ended(lab, undo)
 
     def describe_revert(self, undo: LimitUndo) -> str:
-        how = f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"
-        return f"{how}; a timer on the host does that after {undo['seconds']} s in any case"
+        revert_text = (
+            f"{undo['file']} is set back" if undo["group"] == undo["home"] else "it returns to its control group"
+        )
+        return f"{revert_text}; a timer on the host does that after {undo['seconds']} s in any case"
 
 
 async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -> dict[str, str]:

@@ -114,12 +114,12 @@ class LocalLab(lab.ProcessLab):
             published: The last list. How one of its processes has ended is told before a successor is looked for.
         """
         async with self._inventory.lock:
-            listed = await asyncio.to_thread(self._read_facts)
-            has_new_end = {c.id for c in published if c.running} & {c.id for c in listed if not c.running}
-            is_complete = listed and all(c.running for c in listed)
+            listed_instances = await asyncio.to_thread(self._read_facts)
+            has_new_end = {c.id for c in published if c.running} & {c.id for c in listed_instances if not c.running}
+            is_complete = listed_instances and all(c.running for c in listed_instances)
             period_s = SEARCH_PERIOD_S if is_complete else urgent_search_period_s
             if has_new_end or time.monotonic() - self._searched_at < period_s:
-                return listed
+                return listed_instances
             self._searched_at = time.monotonic()
             await self._inventory.search(self._find_covered_users, may_change_user=self.sees_all_users)
             return await asyncio.to_thread(self._read_facts)
@@ -129,9 +129,9 @@ class LocalLab(lab.ProcessLab):
         if self.sees_all_users or not self.is_allowed:
             return None
         users = self.read_allowed_users()
-        if users is None and (seen := frozenset(server.owner.uid for server in known)):
-            self.limit_consent(seen)
-            return seen
+        if users is None and (seen_uids := frozenset(server.owner.uid for server in known)):
+            self.limit_consent(seen_uids)
+            return seen_uids
         return users
 
     def list_users(self) -> list[User]:
@@ -207,23 +207,23 @@ class LocalLab(lab.ProcessLab):
     async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, sink: SourceSink) -> None:
         due = 0.0
         while True:
-            listed = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
-            running = [c for c in listed if c.running]
+            listed_servers = await self._list_servers(URGENT_SEARCH_PERIOD_S, publisher.last)
+            running = [c for c in listed_servers if c.running]
             processes = {s.process.pid: s.process for s in self._inventory.servers.values()}
             watch.watch(processes[c.pid] for c in running if c.pid in processes)
             is_due = sink.clock.now() >= due
-            has_changed = listed != publisher.last
+            has_changed = listed_servers != publisher.last
             if is_due or has_changed:
                 publisher.health.period_s = sink.pace.get_period(Poll.STATISTICS)
-                self._forget_changed(publisher, listed)
-                publisher.publish(listed)
+                self._forget_changed(publisher, listed_servers)
+                publisher.publish(listed_servers)
                 publisher.publish_notes(self.list_notes())
             await self.log_files.mark_processes(running)
             if is_due:
                 due = sink.clock.now() + publisher.health.period_s
                 await self._read_usage(running, sink)
             # A second look confirms the marks of new processes, and publishes their limits.
-            is_settled = listed and len(running) == len(listed) and not has_changed
+            is_settled = listed_servers and len(running) == len(listed_servers) and not has_changed
             period_s = SEARCH_PERIOD_S if is_settled else URGENT_SEARCH_PERIOD_S
             wait_s = min(due - sink.clock.now(), period_s)
             await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
@@ -242,17 +242,17 @@ class LocalLab(lab.ProcessLab):
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
         lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
         for number, container in enumerate(running):
-            shown = blocks[number] if number < len(blocks) else {}
+            shown_block = blocks[number] if number < len(blocks) else {}
             with contextlib.suppress(psutil.Error, KeyError):
                 process = psutil.Process(container.pid)
                 with contextlib.suppress(psutil.AccessDenied, AttributeError):  # macOS does not count it
-                    shown["write_bytes"] = str(process.io_counters().write_bytes)
+                    shown_block["write_bytes"] = str(process.io_counters().write_bytes)
                 memory = process.memory_info().rss
                 if memory:  # a process that is ending has none, and shows the limits of the machine
-                    lives[container.pid].limits = lab.read_limits(shown)
-                    lives[container.pid].oom_kills.look(shown.get("memory_group", ""))
+                    lives[container.pid].limits = lab.read_limits(shown_block)
+                    lives[container.pid].oom_kills.look(shown_block.get("memory_group", ""))
                     times = process.cpu_times()
-                    lab.emit_usage(sink, container.name, times.user + times.system, memory, shown)
+                    lab.emit_usage(sink, container.name, times.user + times.system, memory, shown_block)
 
     async def disconnect(self) -> None:
         await super().disconnect()
@@ -286,15 +286,15 @@ class LocalLab(lab.ProcessLab):
         if target.playground is None or not target.is_child:
             return
         role = target.instance.role
-        ended = {target.instance.id, *(c.id for c in spec.targets)}
-        kept = [
+        ended_ids = {target.instance.id, *(c.id for c in spec.targets)}
+        kept_servers = [
             s
             for key, s in self._inventory.servers.items()
-            if key not in ended and s.is_child and s.process.find_process()
+            if key not in ended_ids and s.is_child and s.process.find_process()
         ]
         if target.playground.needs_each_role and role.traits.family in ("pd", "tikv", "tidb"):
-            kept = [server for server in kept if server.instance.role is role]
-        if not kept:
+            kept_servers = [server for server in kept_servers if server.instance.role is role]
+        if not kept_servers:
             raise PlatformError(
                 f"the playground ends with {target.instance.name}, its last own {role.traits.title}, "
                 "and deletes its data unless it has a tag; use pause"
@@ -382,20 +382,20 @@ class LocalLab(lab.ProcessLab):
 
     async def start(self, container: str) -> None:
         await self.list_instances()  # somebody else may have started it
-        ended = self._inventory.get_server(container)
-        planned = self._planned.get(container, ended)
+        ended_server = self._inventory.get_server(container)
+        planned_server = self._planned.get(container, ended_server)
         try:
-            if ended.process.find_process():
+            if ended_server.process.find_process():
                 return
-            if planned.obstacle:
-                raise PlatformError(planned.obstacle)
-            if planned.supervisor is None:
-                await self._start_itself(planned)
+            if planned_server.obstacle:
+                raise PlatformError(planned_server.obstacle)
+            if planned_server.supervisor is None:
+                await self._start_itself(planned_server)
             else:
-                await self._run_for(planned.supervisor, planned.supervisor.scripts.start)
-                await self._wait_for_successor(ended)
+                await self._run_for(planned_server.supervisor, planned_server.supervisor.scripts.start)
+                await self._wait_for_successor(ended_server)
         except PlatformError as error:
-            raise PlatformError(f"{ended.instance.name} did not start: {error}") from error
+            raise PlatformError(f"{ended_server.instance.name} did not start: {error}") from error
 
     async def _start_itself(self, server: LocalServer) -> None:
         async with self._inventory.lock:

@@ -34,27 +34,27 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
     """Return the only cluster of this machine, or that with this tag or cluster id. Raises OpenError."""
     if read_record(tag) is not None:
         return ScratchLab(tag)
-    found = await asyncio.to_thread(find_servers)
+    servers = await asyncio.to_thread(find_servers)
     client = PdClient(use_fixed_members({}), tls=tls)
     try:
-        placed, failures = await _place_servers(client, found, tag)
+        placed, failures = await _place_servers(client, servers, tag)
     finally:
         await client.close()
     tags = _map_tags(placed)
-    chosen = _choose_clusters(tags, tag)
-    if len(chosen) == 1:
-        (cluster_id,) = chosen
+    chosen_clusters = _choose_clusters(tags, tag)
+    if len(chosen_clusters) == 1:
+        (cluster_id,) = chosen_clusters
         if read_record(cluster_id) is not None:
             return ScratchLab(cluster_id)
         name_without_tag = cluster_id if len(tags) > 1 else "local"
         return LocalLab(cluster_id, tags[cluster_id] or name_without_tag, tls)
     if tags:
         names = ", ".join(its_tag or cluster_id for cluster_id, its_tag in tags.items())
-        start = "several clusters run here" if chosen else f"no cluster {tag!r} runs here"
+        start = "several clusters run here" if chosen_clusters else f"no cluster {tag!r} runs here"
         raise OpenError("; ".join([start, *failures[:1], f"--local takes one of: {names}"]), ExitCode.USAGE)
     if failures:
         raise OpenError(f"the cluster id is not known: {failures[0]}")
-    raise OpenError(_describe_absence(found))
+    raise OpenError(_describe_absence(servers))
 
 
 async def _place_servers(
@@ -67,17 +67,17 @@ async def _place_servers(
         for server in read_roster(path.stem)
     }
     stored |= {server.process: _PlacedServer(name, server) for server in found if (name := find_scratch_name(server))}
-    placed = [stored[server.process] for server in found if server.process in stored]
+    placed_instances = [stored[server.process] for server in found if server.process in stored]
     new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
-    located = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
-    answers = await asyncio.gather(*(request_cluster_id(client, located[server.process]) for server in new))
-    placed += _pair_answers(new, answers)
+    located_instances = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
+    answers = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
+    placed_instances += _pair_answers(new, answers)
     silent = [server for server, answer in zip(new, answers, strict=True) if not answer.cluster_id]
-    if not silent or _choose_clusters(_map_tags(placed), tag):
-        return placed, []
+    if not silent or _choose_clusters(_map_tags(placed_instances), tag):
+        return placed_instances, []
     # Only a member that has not answered can be of the wanted cluster, so it is worth the wait.
-    answers = await wait_for_cluster_ids(client, [located[server.process] for server in silent])
-    return placed + _pair_answers(silent, answers), [answer.failure for answer in answers if answer.failure]
+    answers = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
+    return placed_instances + _pair_answers(silent, answers), [answer.failure for answer in answers if answer.failure]
 
 
 def _pair_answers(members: Sequence[LocalServer], answers: Sequence[ClusterIdAnswer]) -> list[_PlacedServer]:

@@ -67,27 +67,27 @@ class LocalInventory:
         """
         servers = await asyncio.to_thread(self._merge_roster)
         running = [server for server in servers.values() if server.process.find_process()]
-        known = frozenset((*self._departed, *(server.process for server in running)))
-        found = await asyncio.to_thread(discovery.find_servers, known)
+        known_processes = frozenset((*self._departed, *(server.process for server in running)))
+        new_servers = await asyncio.to_thread(discovery.find_servers, known_processes)
         users = find_users(servers.values())
-        strangers = [server for server in found if users is not None and server.owner.uid not in users]
-        found = [server for server in found if server not in strangers]
+        strangers = [server for server in new_servers if users is not None and server.owner.uid not in users]
+        new_servers = [server for server in new_servers if server not in strangers]
 
-        members = await self._list_members(running, found, servers.keys())
+        members = await self._list_members(running, new_servers, servers.keys())
         if members and not running:
             servers = {}  # the cluster was started anew, perhaps with other servers
-        services = [server for server in found if server.instance.role is Role.OTHER]
-        candidates = [server for server in found if server.pd and server not in services]
+        services = [server for server in new_servers if server.instance.role is Role.OTHER]
+        candidates = [server for server in new_servers if server.pd and server not in services]
         pd = await self._describe_pd(members, candidates, servers)
         candidates = [await pd.correct_address(server) for server in candidates]
 
-        reserved = pd.list_reserved_names(candidates)
+        reserved_names = pd.list_reserved_names(candidates)
         for server in candidates:
             before = servers.get(server.instance.id)
             if before is not None and before.owner.uid != server.owner.uid and not may_change_user:
                 strangers.append(server)
             elif await pd.is_own(server):
-                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved)
+                _add_server(servers, await asyncio.to_thread(discovery.examine_server, server), reserved_names)
 
         self._microservices = sorted({service.instance.name for service in services if pd.is_named_by(service)})
         self.strangers = [stranger for stranger in strangers if pd.is_named_by(stranger)]
@@ -101,8 +101,8 @@ class LocalInventory:
         for stored in read_roster(self._cluster_id):
             if stored.process in self._departed:
                 continue
-            own = servers.get(stored.instance.id)
-            if own is None or (own.process != stored.process and not own.process.find_process()):
+            own_server = servers.get(stored.instance.id)
+            if own_server is None or (own_server.process != stored.process and not own_server.process.find_process()):
                 servers[stored.instance.id] = discovery.examine_server(stored)
         return servers
 
@@ -124,8 +124,8 @@ class LocalInventory:
         return members
 
     async def _request_cluster_id(self, member: LocalServer) -> str:
-        located = await asyncio.to_thread(locate_instance, member)
-        return (await membership.request_cluster_id(self._pd, located)).cluster_id
+        located_instance = await asyncio.to_thread(locate_instance, member)
+        return (await membership.request_cluster_id(self._pd, located_instance)).cluster_id
 
     async def _describe_pd(
         self, members: Sequence[LocalServer], candidates: Sequence[LocalServer], servers: dict[str, LocalServer]
@@ -149,21 +149,25 @@ class LocalInventory:
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
         # A store that the console has added may be on its way into PD's list, so it is doubted only once it has ended.
-        trusted = [server for server in running if server.instance.is_added or not doubts_all]
-        doubted = {server.process: server.instance for server in servers if server not in trusted}
+        trusted_servers = [server for server in running if server.instance.is_added or not doubts_all]
+        unverified_instances = {server.process: server.instance for server in servers if server not in trusted_servers}
         # A process at the address of a tombstone may be a new store that has not reached PD yet.
-        lingering = {process: instance for process, instance in self._departed.items() if process.find_process()}
-        leaving = {instance.id for instance in lingering.values()}
+        lingering_instances = {
+            process: instance for process, instance in self._departed.items() if process.find_process()
+        }
+        leaving_ids = {instance.id for instance in lingering_instances.values()}
         listed_by_pd = await membership.read_membership(
-            self._pd, members, [*doubted.values(), *lingering.values()], leaving
+            self._pd, members, [*unverified_instances.values(), *lingering_instances.values()], leaving_ids
         )
         async with self.lock:
-            for process, instance in lingering.items():
+            for process, instance in lingering_instances.items():
                 if instance.id in listed_by_pd.listed:
                     self._departed.pop(process, None)
-            if departed := {process: i for process, i in doubted.items() if i.id in listed_by_pd.departed}:
-                self._departed |= departed
-                self.servers = {key: s for key, s in self.servers.items() if s.process not in departed}
+            if departed_instances := {
+                process: i for process, i in unverified_instances.items() if i.id in listed_by_pd.departed
+            }:
+                self._departed |= departed_instances
+                self.servers = {key: s for key, s in self.servers.items() if s.process not in departed_instances}
                 await self.store()
 
 
@@ -203,10 +207,10 @@ class _OwnPd:
         if server.instance.role is not Role.STORE or not await asyncio.to_thread(is_listening_elsewhere, server):
             return server
         status_by_address = await membership.map_status_addresses(self._client, self._located)
-        held = await asyncio.to_thread(list_held, server, status_by_address)
-        if len(held) != 1:
+        bound_addresses = await asyncio.to_thread(list_held, server, status_by_address)
+        if len(bound_addresses) != 1:
             return server
-        (address,) = held
+        (address,) = bound_addresses
         status = status_by_address[address]
         instance = replace(server.instance, dialled=(address,), status=status, listening=address, aliases=())
         return replace(server, instance=instance)
@@ -217,8 +221,8 @@ class _OwnPd:
 
     def list_reserved_names(self, candidates: Iterable[LocalServer]) -> set[str]:
         """Return the names that mean a certain server, to PD or by its folder, and that no other may get."""
-        own = [server for server in candidates if server in self._members or self.is_named_by(server)]
-        return {*map(membership.convert_member_name, self._names), *(_read_own_name(s.instance) for s in own)}
+        own_servers = [server for server in candidates if server in self._members or self.is_named_by(server)]
+        return {*map(membership.convert_member_name, self._names), *(_read_own_name(s.instance) for s in own_servers)}
 
     async def is_own(self, server: LocalServer) -> bool:
         """Return whether a new process is a server of this cluster."""
@@ -253,11 +257,11 @@ def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: 
     if before is not None and before.process.find_process():
         return  # it wants an address that is taken, and will end
     name = _read_own_name(server.instance)
-    taken = {s.instance.name for s in servers.values()}
+    taken_names = {s.instance.name for s in servers.values()}
     if before is not None:
         name = before.instance.name
-    elif not name or name in taken:
-        name = membership.find_free_name(server.instance.role, taken | reserved)
+    elif not name or name in taken_names:
+        name = membership.find_free_name(server.instance.role, taken_names | reserved)
     playground = server.playground or (before.playground if before else None)
     servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
 

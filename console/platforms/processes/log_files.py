@@ -147,13 +147,13 @@ class LogFiles:
             if shutdown is not None and shutdown.logged_s is not None:  # it has survived what it wrote before
                 since_s = max(since_s, shutdown.logged_s - MAX_DYING_S)
             try:
-                found = await self._read_file(instance, file, offset, since_s)
+                lines = await self._read_file(instance, file, offset, since_s)
             except PlatformError as error:
                 failure = error
                 continue
-            if isinstance(found, CrashLog):
-                return found
-            shutdown = shutdown or found
+            if isinstance(lines, CrashLog):
+                return lines
+            shutdown = shutdown or lines
         if failure is not None and shutdown is None:
             raise failure
         return shutdown

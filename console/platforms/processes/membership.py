@@ -85,14 +85,14 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> l
 
 async def _ask_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
     """Return the first good answer of the members; None if there is none. A frozen member delays no other."""
-    asking = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
+    tasks = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
     try:
-        for next_answer in asyncio.as_completed(asking):
+        for next_answer in asyncio.as_completed(tasks):
             if (answer := await next_answer).ok:
                 return answer.body
         return None
     finally:
-        for task in asking:
+        for task in tasks:
             task.cancel()
 
 
@@ -166,8 +166,10 @@ async def _read_store_membership(
 ) -> Membership:
     if not stores:
         return Membership()
-    buried = await _list_tombstone_addresses(pd, members)
-    suspects = [store for store in stores if store.id in leaving or store.is_added or _is_among(store, buried)]
+    tombstone_addresses = await _list_tombstone_addresses(pd, members)
+    suspects = [
+        store for store in stores if store.id in leaving or store.is_added or _is_among(store, tombstone_addresses)
+    ]
     present = await list_store_addresses(pd, members) if suspects else set()
     # A new store may have the address of a tombstone, so only the list of the present ones decides.
     return _divide_by_list(suspects, present) if present else Membership()
@@ -185,8 +187,8 @@ async def _read_member_membership(
 
 
 def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Membership:
-    listed = frozenset(server.id for server in servers if _is_among(server, addresses))
-    return Membership(listed, frozenset(server.id for server in servers) - listed)
+    listed_ids = frozenset(server.id for server in servers if _is_among(server, addresses))
+    return Membership(listed_ids, frozenset(server.id for server in servers) - listed_ids)
 
 
 def _is_among(server: ServerSpec, addresses: set[str]) -> bool:
@@ -195,8 +197,8 @@ def _is_among(server: ServerSpec, addresses: set[str]) -> bool:
 
 def convert_member_name(name: str) -> str:
     """Return the console's name for the member that PD calls `pd1` or `pd-1`; empty for a name without a number."""
-    numbered = _NUMBERED_MEMBER_PATTERN.fullmatch(name)
-    return f"pd{numbered[1]}" if numbered else ""
+    match = _NUMBERED_MEMBER_PATTERN.fullmatch(name)
+    return f"pd{match[1]}" if match else ""
 
 
 def find_free_name(role: Role, taken: Collection[str]) -> str:

@@ -156,23 +156,25 @@ class NetworkFault(HostFault[NetworkUndo]):
     async def apply_on(self, shell: Shell, undo: NetworkUndo) -> None:
         default_direction = Direction.OUTBOUND if self.spec.kind == FaultWord.LATENCY else Direction.BOTH
         direction = undo["params"].get("direction", default_direction)
-        sent: list[str] = []
-        received: list[str] = []
+        sent_rules: list[str] = []
+        received_rules: list[str] = []
         for sender in undo["senders"]:
             if sender["host"] != shell.host:
                 continue
-            dialled = await _resolve(shell, sender["dials"])
+            dial_addresses = await _resolve(shell, sender["dials"])
             sockets = await _read_sockets(shell, sender)
             if self.spec.kind in _CUT_FAULTS:
-                sent += _match_connections(sockets, dialled)
+                sent_rules += _match_connections(sockets, dial_addresses)
                 continue
             if direction != Direction.INBOUND:
-                sent += _match_all(sockets, dialled, own_side=_SOURCE, peer_side=_DESTINATION)
+                sent_rules += _match_all(sockets, dial_addresses, own_side=_SOURCE, peer_side=_DESTINATION)
             if direction != Direction.OUTBOUND:
-                received += _match_all(sockets, dialled, own_side=_DESTINATION, peer_side=_SOURCE)
-        table = _format_table(undo["id"], self._choose_action(undo), self._list_phases(undo), sent, received)
-        queueing = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
-        await shell.run(f"{queueing}printf %s {quote(table)} | nft -f -", as_root=True)
+                received_rules += _match_all(sockets, dial_addresses, own_side=_DESTINATION, peer_side=_SOURCE)
+        table = _format_table(
+            undo["id"], self._choose_action(undo), self._list_phases(undo), sent_rules, received_rules
+        )
+        queue_script = "".join(f"{command}\n" for command in self._list_queue_rules(undo, "-I"))
+        await shell.run(f"{queue_script}printf %s {quote(table)} | nft -f -", as_root=True)
 
     def _choose_action(self, undo: NetworkUndo) -> str:
         if self.spec.kind == FaultWord.LOSS:
@@ -205,15 +207,15 @@ class NetworkFault(HostFault[NetworkUndo]):
         if self.spec.kind != FaultWord.LATENCY:
             return ""
         program = (resources.files(PLATFORM_PACKAGE) / _DELAYER_PATH).read_text()
-        given = undo["params"]
-        return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {given['delay']:g} {given['jitter']:g} 0"
+        params = undo["params"]
+        return f"python3 -I -c {quote(program)} {_choose_queue(undo)} {params['delay']:g} {params['jitter']:g} 0"
 
     def build_undoing(self, undo: NetworkUndo) -> str:
         table = f"table inet {quote(TABLE_PREFIX + undo['id'])}"
         rules = zip(self._list_queue_rules(undo, "-C"), self._list_queue_rules(undo, "-D"), strict=True)
-        unqueueing = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
-        clearing = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(f)) for f in undo.get("new_tables", ()))
-        return f"nft add {table} ';' delete {table}\n{unqueueing}{clearing}{_LEAVE_GROUPS}"
+        unqueue_script = "".join(f"if {check} 2>/dev/null; then {delete}; fi\n" for check, delete in rules)
+        clear_script = "".join(_REMOVE_EMPTY_TABLE.format(family=quote(f)) for f in undo.get("new_tables", ()))
+        return f"nft add {table} ';' delete {table}\n{unqueue_script}{clear_script}{_LEAVE_GROUPS}"
 
     def build_showing(self, undo: NetworkUndo) -> str:
         return f'tables=$(nft list tables); echo "$tables" | grep {quote(TABLE_PREFIX + undo["id"])} || :'
@@ -249,20 +251,22 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
     for host, port in map(split_address, addresses):
         ports.setdefault(host, []).append(port or 0)
     output = await shell.run("".join(f"echo $(getent -- ahosts {quote(host)} | cut -d' ' -f1)\n" for host in ports))
-    resolved = dict(zip(ports, output.splitlines(), strict=False))
+    resolved_hosts = dict(zip(ports, output.splitlines(), strict=False))
     endpoints: set[Endpoint] = set()
     for host in ports:
-        found = {ip for word in (host, *resolved.get(host, "").split()) if (ip := _parse_ip(word))}
-        if not found:
+        ips = {ip for word in (host, *resolved_hosts.get(host, "").split()) if (ip := _parse_ip(word))}
+        if not ips:
             raise PlatformError(f"{shell.title} cannot resolve {host}")
-        endpoints |= {Endpoint(ip, port) for ip in found for port in ports[host]}
+        endpoints |= {Endpoint(ip, port) for ip in ips for port in ports[host]}
     return endpoints
 
 
 async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
     """Return the sockets of a process. It enters a group of its own first, so that each is listed or in that group."""
-    identifying = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
-    output = await shell.run(f'pid={sender["pid"]:d}\n{identifying}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True)
+    identity_script = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
+    output = await shell.run(
+        f'pid={sender["pid"]:d}\n{identity_script}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True
+    )
     owner, _, rest = output.partition("\n")  # the folder of its group, or its user
     path, _, table = rest.partition("\n")  # of that group below its root
     if sender["has_groups"]:
@@ -277,19 +281,19 @@ async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
 
 def _parse_sockets(match: str, table: str) -> Sockets:
     """Read the rows of `ss`. A connection at a port on which the process listens was made by its peer."""
-    listening = set()
+    listening_ports = set()
     connections = set()
     for row in map(str.split, table.split("\n")):
         if len(row) < _SS_COLUMNS:
             continue
         state, _, _, own, peer, *_ = row
         if state == "LISTEN":
-            listening.add(_parse_endpoint(own))
+            listening_ports.add(_parse_endpoint(own))
         else:
             connections.add(Connection(_parse_endpoint(own), _parse_endpoint(peer)))
-    served_ports = {endpoint.port for endpoint in listening}
-    outgoing = (c for c in connections if c.own.port not in served_ports and c.peer.port)
-    return Sockets(match, frozenset(listening), frozenset(outgoing))
+    served_ports = {endpoint.port for endpoint in listening_ports}
+    outgoing_connections = (c for c in connections if c.own.port not in served_ports and c.peer.port)
+    return Sockets(match, frozenset(listening_ports), frozenset(outgoing_connections))
 
 
 def _parse_ip(text: str) -> str:

@@ -181,10 +181,10 @@ class ProcessPlatform(Platform[ProcessLab]):
 
 async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     try:
-        listed = await lab.list_reachable()
+        instances = await lab.list_reachable()
     except PlatformError as error:
         return [DoctorCheck("cluster", False, str(error))]
-    names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in listed)
+    names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in instances)
     await lab.wait_for_cluster_id()
     if not lab.cluster_id:
         return [DoctorCheck("cluster", False, f"the cluster of {names} has no known id: {lab.id_failure}")]
@@ -202,11 +202,11 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
     try:
         await shell.run(":")
         for need in HOST_NEEDS:
-            found = await check_need(shell, need)
-            checks.append(_describe_need(shell, need, found, needs_root))
-            if need == "root" and not found.ok:
+            result = await check_need(shell, need)
+            checks.append(_describe_need(shell, need, result, needs_root))
+            if need == "root" and not result.ok:
                 break
-            if need == "nftables" and found.ok and (obstacle := await find_match_obstacle(shell)):
+            if need == "nftables" and result.ok and (obstacle := await find_match_obstacle(shell)):
                 message = f"{shell.title} allows network faults only if it runs a single server: {obstacle}"
                 checks.append(DoctorCheck("cgroup", None, message))
     except PlatformError as error:

@@ -42,15 +42,15 @@ class OwnPorts:
 
     def update(self, servers: Sequence[LocalServer]) -> None:
         """Look at the sockets of the servers whose status port is in doubt. It blocks."""
-        doubted = [s for s in servers if s.process not in self._holders or not s.process.find_process()]
-        self._holders = {server.process for server in servers} - {server.process for server in doubted}
+        unverified_servers = [s for s in servers if s.process not in self._holders or not s.process.find_process()]
+        self._holders = {server.process for server in servers} - {server.process for server in unverified_servers}
         self._portless = set()
         claims = Counter(server.instance.status for server in servers)
-        for server in doubted:
+        for server in unverified_servers:
             self._locate(server, is_ambiguous=claims[server.instance.status] > 1)
-        held = {self._status[s.instance.id] for s in servers if s.process in self._holders}
-        for server in doubted:
-            if server.process not in self._holders and self._status[server.instance.id] in held:
+        bound_addresses = {self._status[s.instance.id] for s in servers if s.process in self._holders}
+        for server in unverified_servers:
+            if server.process not in self._holders and self._status[server.instance.id] in bound_addresses:
                 self._status[server.instance.id] = ""
 
     def _locate(self, server: LocalServer, *, is_ambiguous: bool) -> None:
@@ -64,14 +64,14 @@ class OwnPorts:
         if sockets is None:
             self._status.setdefault(instance.id, "" if is_ambiguous else instance.status)
             return
-        if listening := _find_bound(instance.listening or instance.dialled[0], sockets):
-            self._listening[instance.id] = listening
+        if bound_address := _find_bound(instance.listening or instance.dialled[0], sockets):
+            self._listening[instance.id] = bound_address
         if status := _find_bound(instance.status, sockets):
             self._status[instance.id] = status
             self._holders.add(server.process)
             return
         self._status.setdefault(instance.id, "")  # one that starts again opens the port of its last process soon
-        if listening:
+        if bound_address:
             self._portless.add(server.process)
 
 

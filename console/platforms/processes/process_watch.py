@@ -37,8 +37,8 @@ _PIDFD_INFO = struct.Struct("Q52xi")
 def read_status(process: ProcessId) -> str | None:
     """Return the status of a process; None if it has ended."""
     with contextlib.suppress(psutil.Error):
-        if found := process.find_process():
-            return found.status()
+        if live_process := process.find_process():
+            return live_process.status()
     return None
 
 
@@ -51,10 +51,10 @@ class ProcessWatch:
 
     def watch(self, processes: Iterable[ProcessId]) -> None:
         """Watch these processes, and no others."""
-        wanted = set(processes)
-        for process in self._watched.keys() - wanted:
+        wanted_processes = set(processes)
+        for process in self._watched.keys() - wanted_processes:
             self._watched.pop(process).close()
-        for process in wanted - self._watched.keys():
+        for process in wanted_processes - self._watched.keys():
             self._watched[process] = _WatchedProcess(process, self._has_ended)
 
     async def wait_for_end(self, seconds: float) -> None:
@@ -210,12 +210,12 @@ class ShutdownLog:
         with self._lock:
             if self._file is not None and not self._read_new_lines():
                 return
-            rotated = self._file
+            rotated_file = self._file
             self._file = self._open()
-            if rotated is None or self._file is None or not os.path.sameopenfile(rotated, self._file):
+            if rotated_file is None or self._file is None or not os.path.sameopenfile(rotated_file, self._file):
                 self._offset = 0
-            if rotated is not None:
-                os.close(rotated)
+            if rotated_file is not None:
+                os.close(rotated_file)
             if self._file is not None:
                 self._changed_ns = os.fstat(self._file).st_ctime_ns
                 self._read_new_lines()
@@ -262,8 +262,8 @@ class OomCounter:
         Args:
             group: The folder of its memory's control group.
         """
-        own = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
-        self._files = [*own, Path("/proc/vmstat")]
+        group_files = [Path(group, name) for name in ("memory.events", "memory.oom_control")] if group else []
+        self._files = [*group_files, Path("/proc/vmstat")]
         self._counts = [_read_oom_kills(file) for file in self._files]
 
     def has_risen(self) -> bool:
@@ -277,6 +277,6 @@ class OomCounter:
 
 def _read_oom_kills(file: Path) -> int | None:
     with contextlib.suppress(OSError):
-        if found := re.search(r"^oom_kill (\d+)$", file.read_text(), re.MULTILINE):
-            return parse_whole(found[1])
+        if match := re.search(r"^oom_kill (\d+)$", file.read_text(), re.MULTILINE):
+            return parse_whole(match[1])
     return None

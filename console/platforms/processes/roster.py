@@ -28,11 +28,11 @@ def read_roster(cluster_id: str) -> list[LocalServer]:
 
 def update_roster(cluster_id: str, servers: Iterable[LocalServer]) -> None:
     """Store the servers without the secrets in their commands, unless the roster has them so already."""
-    kept = [remove_secrets(server) for server in servers]
-    if kept != read_roster(cluster_id):
+    redacted_servers = [remove_secrets(server) for server in servers]
+    if redacted_servers != read_roster(cluster_id):
         # The journal is in the same folder, and without it nothing is injected.
         with contextlib.suppress(OSError, UnicodeError):
-            write_whole(_get_path(cluster_id), msgspec.json.encode(kept))
+            write_whole(_get_path(cluster_id), msgspec.json.encode(redacted_servers))
 
 
 def remove_roster(cluster_id: str) -> None:
@@ -43,10 +43,10 @@ def remove_roster(cluster_id: str) -> None:
 def remove_secrets(server: LocalServer) -> LocalServer:
     """Return a server as it may be stored for good. One that has lost a secret cannot be started from that."""
     line = " ".join(server.command)
-    redacted = redact_secrets(line)
-    if redacted == line:
+    redacted_line = redact_secrets(line)
+    if redacted_line == line:
         return server
-    return replace(server, command=tuple(redacted.split(" ")), is_command_whole=False)
+    return replace(server, command=tuple(redacted_line.split(" ")), is_command_whole=False)
 
 
 def _get_path(cluster_id: str) -> Path:

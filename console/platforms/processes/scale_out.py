@@ -121,8 +121,10 @@ def _read_owner(undo: ProcessJoinUndo) -> User:
 def _find_processes(undo: ProcessJoinUndo) -> list[psutil.Process]:
     """Return the process of the new store, by its user and its folder. It blocks."""
     uid = _read_owner(undo).uid
-    own = [s for s in discovery.find_servers() if s.owner.uid == uid and s.instance.data == f"{undo['folder']}/data"]
-    return [process for server in own if (process := server.process.find_process())]
+    own_servers = [
+        s for s in discovery.find_servers() if s.owner.uid == uid and s.instance.data == f"{undo['folder']}/data"
+    ]
+    return [process for server in own_servers if (process := server.process.find_process())]
 
 
 def _end_processes(undo: ProcessJoinUndo) -> None:

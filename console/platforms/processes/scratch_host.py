@@ -85,8 +85,8 @@ class ProcessScratchHost(ScratchHost):
         remove_roster(record.name)
 
     async def list_ended(self, record: ScratchRecord) -> list[str]:
-        working = set((await asyncio.to_thread(_map_processes, record)).values())
-        return [server for server in record.spec.server_names if server not in working]
+        running_processes = set((await asyncio.to_thread(_map_processes, record)).values())
+        return [server for server in record.spec.server_names if server not in running_processes]
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         outputs = []
@@ -105,10 +105,10 @@ class ProcessScratchHost(ScratchHost):
         return f"--programs {shlex.quote(folders.pop())}" if len(folders) == 1 else "--programs"
 
     def has_made(self, record: ScratchRecord, target: InstanceFacts) -> bool:
-        named = _parse_command(target.command)
-        if named is None or target.service not in record.spec.server_names:
+        named_server = _parse_command(target.command)
+        if named_server is None or target.service not in record.spec.server_names:
             return False
-        return named["server"] == target.service and is_same_folder(named["lab"], record.folder)
+        return named_server["server"] == target.service and is_same_folder(named_server["lab"], record.folder)
 
     async def check_data(self, record: ScratchRecord, server: str) -> None:
         await asyncio.to_thread(_refuse_outward_links, record, server)
@@ -177,19 +177,21 @@ def _find_in_folder(folder: Path) -> dict[str, str]:
 
 def _find_in_tiup(tag: str) -> dict[str, str]:
     """Return TiUP's programs of a version. Without one, a release comes before a preview and a nightly build."""
-    installed = {kind: _list_installed(kind) for kind in _KINDS}
-    common = [version for version in installed["tikv"] if version in installed["pd"]]
+    installed_versions = {kind: _list_installed(kind) for kind in _KINDS}
+    common = [version for version in installed_versions["tikv"] if version in installed_versions["pd"]]
     common.sort(key=lambda version: "-" in version)
     candidates = [tag] if tag else [version for version in common if NIGHTLY not in version]
     if tag != NIGHTLY and candidates and candidates[0] in common:
-        return {kind: installed[kind][candidates[0]] for kind in _KINDS}
+        return {kind: installed_versions[kind][candidates[0]] for kind in _KINDS}
     # The nightly builds of PD and of TiKV may be of different days.
-    nightlies = {kind: [path for name, path in installed[kind].items() if NIGHTLY in name] for kind in _KINDS}
+    nightlies = {kind: [path for name, path in installed_versions[kind].items() if NIGHTLY in name] for kind in _KINDS}
     if tag in ("", NIGHTLY) and all(nightlies.values()):
         return {kind: paths[0] for kind, paths in nightlies.items()}
-    wanted = f":{tag}" if tag else ""
-    remedy = f"`tiup install pd{wanted} tikv{wanted}` gets them, and --programs DIR names others"
-    present = [f"{kind}:{version}" for kind in _KINDS for version in list(installed[kind])[:MAX_NAMED_VERSIONS]]
+    tag_suffix = f":{tag}" if tag else ""
+    remedy = f"`tiup install pd{tag_suffix} tikv{tag_suffix}` gets them, and --programs DIR names others"
+    present = [
+        f"{kind}:{version}" for kind in _KINDS for version in list(installed_versions[kind])[:MAX_NAMED_VERSIONS]
+    ]
     if present:
         remedy = f"it has {clean_line(', '.join(present), 400)}; {remedy}"
     raise PlatformError(f"TiUP has not installed PD and TiKV {tag or 'of one version'} ({remedy})")
@@ -207,9 +209,9 @@ def _is_program(path: str) -> bool:
 
 
 def _check_version(program: str, spec: ScratchSpec) -> None:
-    printed = run_as(get_own_user(), '"$1" --version', [program])
-    found = re.search(rf"Release Version:\s*({VERSION_PATTERN.pattern})", printed)
-    version = found[1].removeprefix("v") if found else "no known version"
+    output = run_as(get_own_user(), '"$1" --version', [program])
+    match = re.search(rf"Release Version:\s*({VERSION_PATTERN.pattern})", output)
+    version = match[1].removeprefix("v") if match else "no known version"
     if version != spec.version.removeprefix("v"):
         raise PlatformError(f"{program} is of {version}, and the lab is to have {spec.version}")
 
@@ -256,38 +258,40 @@ def _limit_memory() -> None:
 
 def _parse_command(command: Sequence[str]) -> re.Match[str] | None:
     """Return the `lab` and the `server` of a command that the console has built; a tool names the data alone."""
-    named = next(filter(None, map(_DATA_OPTION.fullmatch, command)), None)
-    if named is None:
+    data_option = next(filter(None, map(_DATA_OPTION.fullmatch, command)), None)
+    if data_option is None:
         return None
-    has_config = any(word.startswith(f"--config={named['lab']}/") for word in command)
-    return named if has_config or _HOLDER_NAME in command else None
+    has_config = any(word.startswith(f"--config={data_option['lab']}/") for word in command)
+    return data_option if has_config or _HOLDER_NAME in command else None
 
 
 def _map_processes(record: ScratchRecord) -> dict[psutil.Process, str]:
     """Return the processes whose data lies in the lab, each with the name of its folder there. Raises OSError."""
     owner = _find_owner(record)
-    found = {}
+    processes = {}
     for pid in psutil.pids():
         with contextlib.suppress(psutil.Error):
             process = psutil.Process(pid)
-            named = _parse_command(process.cmdline())
-            if named is None or os.path.basename(named["lab"]) != record.name:
+            named_server = _parse_command(process.cmdline())
+            if named_server is None or os.path.basename(named_server["lab"]) != record.name:
                 continue
             # Any user can imitate a command. The working folder is a proof too, and follows a folder that was moved.
-            is_named = is_same_folder(named["lab"], record.folder) and process.uids().real in (owner.uid, 0)
+            is_named = is_same_folder(named_server["lab"], record.folder) and process.uids().real in (owner.uid, 0)
             if is_named or any(is_same_folder(above, record.folder) for above in Path(process.cwd()).parents):
-                found[process] = named["server"]
-    return found
+                processes[process] = named_server["server"]
+    return processes
 
 
 def _kill_processes(record: ScratchRecord) -> None:
     """Kill the lab's processes, and wait until their threads have ended and their ports are free."""
     deadline = time.monotonic() + DEADLINE_S
-    killed: set[psutil.Process] = set()
-    while killed := {process for process in (*killed, *_map_processes(record)) if _holds_files(process)}:
+    killed_processes: set[psutil.Process] = set()
+    while killed_processes := {
+        process for process in (*killed_processes, *_map_processes(record)) if _holds_files(process)
+    }:
         if time.monotonic() > deadline:
-            raise PlatformError(f"the process {killed.pop().pid} of {record.name} outlives SIGKILL")
-        for process in killed:
+            raise PlatformError(f"the process {killed_processes.pop().pid} of {record.name} outlives SIGKILL")
+        for process in killed_processes:
             try:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.kill()

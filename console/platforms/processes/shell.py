@@ -79,8 +79,10 @@ class Shell:
         folder = self._name_timer(injection)
         in_background = f"{helper} &" if helper else ""
         script = _RUN_TIMER.format(helper=in_background, seconds=seconds, folder=folder, undo=undo)
-        armed = _ARM_TIMER.format(folder=folder, script=quote(_wrap(script)), word="ready" if helper else "armed")
-        await self.run(armed, as_root=as_root)
+        timer_script = _ARM_TIMER.format(
+            folder=folder, script=quote(_wrap(script)), word="ready" if helper else "armed"
+        )
+        await self.run(timer_script, as_root=as_root)
 
     async def cancel_timer(self, injection: str, *, as_root: bool, undo: str = "") -> None:
         """Run `undo`, and then let the timer end without an action."""

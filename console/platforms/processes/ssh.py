@@ -116,17 +116,17 @@ class SshShell(Shell):
 
     async def _call_host(self, command: str, script: str) -> tuple[int, str, str]:
         """The script prints the first mark itself, which proves that `sh` has read it."""
-        framed = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
-        framed += f"printf {_END_MARK}; exit $code"
-        words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed)}")
+        framed_command = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
+        framed_command += f"printf {_END_MARK}; exit $code"
+        words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed_command)}")
         try:
             return await communicate(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
         except FileNotFoundError:
             raise LoginError("there is no program ssh in PATH; install the client of OpenSSH") from None
 
     def _build_command(self, *words: str) -> list[str]:
-        own = {"ConnectTimeout": str(self._login_deadline_s), "ControlPath": f"{self._folder}/socket"}
-        settings = (f"-o{name}={value}" for name, value in (self._settings | own).items())
+        own_options = {"ConnectTimeout": str(self._login_deadline_s), "ControlPath": f"{self._folder}/socket"}
+        settings = (f"-o{name}={value}" for name, value in (self._settings | own_options).items())
         return ["ssh", "-T", *settings, *self._options, "-l", self._user, *words]
 
     async def _log_in(self) -> None:
@@ -214,22 +214,24 @@ def _remove_login_text(printed: str) -> str:
 
 def _explain_key(key: Path) -> str:
     """Return why a login with the cluster's key may have been refused, with the remedy. It blocks."""
-    named = shlex.quote(str(key))
+    quoted_key = shlex.quote(str(key))
     if not os.path.isfile(key):
-        return f"the cluster's key {named} is missing; restore it, or give the agent a key of that user with ssh-add"
+        return (
+            f"the cluster's key {quoted_key} is missing; restore it, or give the agent a key of that user with ssh-add"
+        )
     if not os.access(key, os.R_OK):
-        return f"the cluster's key {named} cannot be read; run the console as the user who deployed the cluster"
+        return f"the cluster's key {quoted_key} cannot be read; run the console as the user who deployed the cluster"
     status = key.stat()
     if status.st_uid == os.getuid() and status.st_mode & 0o077:
-        return f"the permissions of the cluster's key are too open, so ssh ignores it; run chmod 600 {named}"
+        return f"the permissions of the cluster's key are too open, so ssh ignores it; run chmod 600 {quoted_key}"
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         command = ["ssh-keygen", "-y", "-P", "", "-f", str(key)]
-        tried = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S, check=False)
-        if b"passphrase" in tried.stderr:
-            return f"the cluster's key has a passphrase; give it to the agent: ssh-add {named}"
-        if tried.returncode:
-            return f"permission denied, and ssh-keygen finds no valid key in {named}; restore it"
-    return f"permission denied for the key {named}; look at that user's authorized_keys, and at the log of sshd"
+        result = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=DEADLINE_S, check=False)
+        if b"passphrase" in result.stderr:
+            return f"the cluster's key has a passphrase; give it to the agent: ssh-add {quoted_key}"
+        if result.returncode:
+            return f"permission denied, and ssh-keygen finds no valid key in {quoted_key}; restore it"
+    return f"permission denied for the key {quoted_key}; look at that user's authorized_keys, and at the log of sshd"
 
 
 def _make_passing_folder() -> tuple[str, int]:

@@ -179,12 +179,12 @@ def _find_service(family: Sequence[psutil.Process], groups: Sequence[str]) -> Su
         values["systemctl"] = f"env XDG_RUNTIME_DIR=/run/user/{user.uid} systemctl --user"
     supervisor = Supervisor(SYSTEMD, user, values)
     try:
-        shown = run_as(asker, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
+        output = run_as(asker, supervisor.format_script('$systemctl show -p MainPID,Transient "$unit"')).split()
     except PlatformError as error:
         raise PlatformError(f"it is in {unit.name}, and systemctl fails ({error}); try --tiup") from error
-    if not any(f"MainPID={member.pid}" in shown for member in family):
+    if not any(f"MainPID={member.pid}" in output for member in family):
         return None
-    if "Transient=yes" in shown:
+    if "Transient=yes" in output:
         raise PlatformError(f"systemd forgets the transient unit {unit.name} when it stops")
     return supervisor
 
@@ -201,9 +201,9 @@ def _find_program_of_supervisord(parent: psutil.Process, pid: int) -> Supervisor
     }
     listing = Supervisor("supervisord", user, values).format_script(f"{_CONTROL}control status || :")
     programs = run_as(user, listing)
-    found = re.search(rf"^(\w\S*) +RUNNING +pid {pid},", programs, re.MULTILINE)
-    if found is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
+    match = re.search(rf"^(\w\S*) +RUNNING +pid {pid},", programs, re.MULTILINE)
+    if match is None and parent.pid == 1 and " RUNNING " in programs and " STARTING " not in programs:
         return None  # it has only adopted an orphan
-    if found is None:
+    if match is None:
         raise PlatformError("supervisord runs it, and `supervisorctl status` does not list it as running")
-    return Supervisor("supervisord", user, {**values, "unit": found[1]})
+    return Supervisor("supervisord", user, {**values, "unit": match[1]})

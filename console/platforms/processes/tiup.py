@@ -93,7 +93,7 @@ class TiupLab(lab.ProcessLab):
         answers = await asyncio.gather(
             *(self.ask_host(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
         )
-        listed: list[InstanceFacts] = []
+        listed_instances: list[InstanceFacts] = []
         failures: dict[str, PlatformError] = {}
         for host, answer in zip(hosts, answers, strict=True):
             if isinstance(answer, PlatformError):
@@ -101,13 +101,13 @@ class TiupLab(lab.ProcessLab):
             elif isinstance(answer, BaseException):
                 raise answer
             else:
-                listed += (unit.facts for unit in answer)
-        if listed:
+                listed_instances += (unit.facts for unit in answer)
+        if listed_instances:
             await self.inventory.follow_departures(self.pd)
         errors = [error for host, error in failures.items() if host in self.hosts]
-        if errors and (needs_all or not listed):
+        if errors and (needs_all or not listed_instances):
             raise errors[0]
-        return await self.complete_list(listed)
+        return await self.complete_list(listed_instances)
 
     async def complete_list(self, listed: Sequence[InstanceFacts]) -> list[InstanceFacts]:
         """Return those of the servers that are part of the cluster, in order, each with the operator's consent."""
@@ -127,8 +127,8 @@ class TiupLab(lab.ProcessLab):
         running = [c for c in listed if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
         if processes and not processes & self._confirmed:
-            asking = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
-            self._take_cluster_id(await asyncio.gather(*asking))
+            requests = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
+            self._take_cluster_id(await asyncio.gather(*requests))
         if self.cluster_id:
             self._confirmed |= processes
 
@@ -276,12 +276,12 @@ class _HostWatch:
         self._awaited.discard(host)
         if self._awaited:
             return
-        listed = await self._lab.complete_list(list(self._known.values()))
+        listed_instances = await self._lab.complete_list(list(self._known.values()))
         for before in self._publisher.last:
             if not self._lab.inventory.is_present(before.id):
                 self._publisher.remove(before.service)
         self._known = {key: facts for key, facts in self._known.items() if self._lab.inventory.is_present(key)}
-        self._publisher.publish(listed)
+        self._publisher.publish(listed_instances)
         self._publisher.publish_notes(self._lab.list_notes())
 
 

@@ -102,11 +102,11 @@ def find_cluster_folder(name: str) -> Path:
     clusters = Path(get_tiup_home(), "storage", "cluster", "clusters").absolute()
     is_name = os.path.isabs(name) or _NAME_PATTERN.fullmatch(name)
     if not is_name or not os.path.isfile(clusters / name / "meta.yaml"):
-        known = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
-        message = f"TiUP has no cluster {name!r} in {clusters} (there are: {known})"
+        known_clusters = ", ".join(sorted(path.parent.name for path in clusters.glob("*/meta.yaml"))) or "none"
+        message = f"TiUP has no cluster {name!r} in {clusters} (there are: {known_clusters})"
         if _NAME_PATTERN.fullmatch(name) and (clusters.parents[2] / "data" / name).is_dir():
             message += f"; it is the tag of a playground, which `--local {name}` opens"
-        elif known == "none":
+        elif known_clusters == "none":
             message += "; run the console as the user who deployed it, or set TIUP_HOME"
         raise PlatformError(clean_line(message, 600))
     return clusters / name
@@ -161,28 +161,30 @@ def _parse_server(
     port, status_port, *more_ports = ports
     # A relative folder begins in the user's home, where the shell begins too.
     default_folder = posixpath.join(str(common.get("deploy_dir") or "deploy"), f"{unit}-{port}")
-    deployed = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
-    log = posixpath.join(deployed, str(row.get("log_dir") or "log"))
-    advertised = _read_addresses(row, _ADVERTISED_FIELDS, port, place)
+    deploy_folder = posixpath.join(".", str(row.get("deploy_dir") or default_folder))
+    log = posixpath.join(deploy_folder, str(row.get("log_dir") or "log"))
+    advertised_addresses = _read_addresses(row, _ADVERTISED_FIELDS, port, place)
     advertised_peers = _read_addresses(row, ("advertise_peer_addr",), PD_PEER_PORT, place)
     advertised_status = _read_addresses(row, ("advertise_status_addr",), status_port, place)
-    own = [join_address(host, number) for number in (port, *more_ports)]
+    own_addresses = [join_address(host, number) for number in (port, *more_ports)]
     status = join_address(host, status_port)
-    as_numbers = [complete_address(address, "", 0) for address in own]  # PD may list `localhost` by its number
+    as_numbers = [
+        complete_address(address, "", 0) for address in own_addresses
+    ]  # PD may list `localhost` by its number
     instance = ServerSpec(
         name=str(row.get("name") or ""),
         role=role,
-        dialled=tuple(dict.fromkeys((*own, *advertised, *advertised_peers))),
+        dialled=tuple(dict.fromkeys((*own_addresses, *advertised_addresses, *advertised_peers))),
         status=status,
         log=f"{log}/{unit}.log",
-        data=posixpath.join(deployed, str(row.get("data_dir") or "data")),
+        data=posixpath.join(deploy_folder, str(row.get("data_dir") or "data")),
         host=manage_host,
         errors=f"{log}/{unit}_stderr.log",
         aliases=(status, *advertised_status, *as_numbers),
     )
     listen_host = _read_word(row.get("listen_host") or common.get("listen_host") or host, place, _HOST_PATTERN)
     choices = [join_address(name, status_port) for name in _list_hosts_to_try(host, manage_host, listen_host)]
-    choices += advertised if port == status_port else advertised_status
+    choices += advertised_addresses if port == status_port else advertised_status
     return DeployedServer(
         instance,
         f"{unit}-{port}.service",

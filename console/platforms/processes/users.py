@@ -161,8 +161,8 @@ def run_as(
             raise PlatformError(f"a script of {user.name} did not end within {deadline_s:g} s") from None
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             raise PlatformError(f"no script can be run as {user.name}: {error}") from error
-        printed = errors if code else output
-        text = os.pread(printed.fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
+        message = errors if code else output
+        text = os.pread(message.fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
     if code:
         raise PlatformError(clean_line(text.strip().rpartition("\n")[2] or f"exit code {code}", 300))
     return text

@@ -58,23 +58,25 @@ def read_histories(observations: Iterable[Observation], started_wall: float, *, 
     """
     lines = sorted(observations, key=lambda obs: obs.t)  # an injection is written when it is complete
     lines = [Observation(obs.t, obs.src, "inject", obs.data) if obs.kind == ATTEMPT_KIND else obs for obs in lines]
-    recorded = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
+    recorded_injections = [each for each in list_injections(lines) if each.fault and (reveal or "id" in each.details)]
     histories = list[InjectionHistory]()
-    for number, each in enumerate(recorded[:MAX_INJECTIONS]):
-        is_further = number > 0 and _is_same_request(recorded[number - 1], each)
-        planned = histories[-1].planned if is_further else each.began
-        applied = math.inf if "id" in each.details else each.began  # other injectors need not say when they are done
-        applied = applied if each.applied is None else each.applied
-        reverting = math.inf if each.ended is None else each.ended
-        removed = reverting if each.removed is None else each.removed
+    for number, each in enumerate(recorded_injections[:MAX_INJECTIONS]):
+        is_further = number > 0 and _is_same_request(recorded_injections[number - 1], each)
+        planned_at = histories[-1].planned if is_further else each.began
+        applied_at = math.inf if "id" in each.details else each.began  # other injectors need not say when they are done
+        applied_at = applied_at if each.applied is None else each.applied
+        reverting_at = math.inf if each.ended is None else each.ended
+        removed_at = reverting_at if each.removed is None else each.removed
         fault = FAULTS.get(str(each.fault))
         if fault is not None and fault.one_by_one and is_further:  # its turn came when the one before had ended
             histories[-1] = replace(histories[-1], ended=min(histories[-1].ended, each.began))
-        ended = min(applied, removed) if fault is not None and fault.momentary else removed
-        injection = _build_injection(each, f"recorded-{number}", started_wall + planned, has_wall=bool(started_wall))
+        ended_at = min(applied_at, removed_at) if fault is not None and fault.momentary else removed_at
+        injection = _build_injection(each, f"recorded-{number}", started_wall + planned_at, has_wall=bool(started_wall))
         is_secret = bool(each.details.get("secret")) and not reveal
         histories.append(
-            InjectionHistory(injection, planned, each.began, applied, reverting, removed, ended, is_secret)
+            InjectionHistory(
+                injection, planned_at, each.began, applied_at, reverting_at, removed_at, ended_at, is_secret
+            )
         )
     return histories
 

@@ -41,14 +41,14 @@ def build_report(
     }
     if record.bad_lines:
         answer["skipped_lines"] = record.bad_lines
-    if lost := [
+    if lost_sources := [
         f"{s.name}: {s.error}" for s in pipeline.cluster.sources.values() if s.name in pipeline.detection.failed_parts
     ]:
-        answer["left_out"] = lost
+        answer["left_out"] = lost_sources
     if reveal:
-        injected = find_truth(record.iterate_source(LAB))
-        answer["truth"] = injected
-        answer["score"] = _score_incidents(injected, incidents)
+        truth = find_truth(record.iterate_source(LAB))
+        answer["truth"] = truth
+        answer["score"] = _score_incidents(truth, incidents)
     return answer
 
 

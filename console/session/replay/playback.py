@@ -123,9 +123,9 @@ class ReplaySession(ShownSession):
         for task in self._tasks:
             task.add_done_callback(self._report_failure)
         if self._record.bad_lines:
-            skipped = "; ".join(self._record.skipped[:2])
+            skipped_text = "; ".join(self._record.skipped[:2])
             self._timeline.add_event(
-                0.0, "console", f"{self._record.bad_lines} line(s) could not be read: {skipped}", "warn"
+                0.0, "console", f"{self._record.bad_lines} line(s) could not be read: {skipped_text}", "warn"
             )
         self._playing = True
         self._last_tick = time.monotonic()
@@ -143,8 +143,8 @@ class ReplaySession(ShownSession):
         """Report why the replay stopped early: a still picture would look like a still cluster."""
         if not task.cancelled() and (error := task.exception()) is not None:
             at = self.ready
-            why = f"the record cannot be shown beyond {at:.1f} s: {type(error).__name__}: {error}"
-            self._timeline.add_event(at, "console", clean_line(why, 300), "bad")
+            reason = f"the record cannot be shown beyond {at:.1f} s: {type(error).__name__}: {error}"
+            self._timeline.add_event(at, "console", clean_line(reason, 300), "bad")
             self._add_frame(at)
 
     async def build_views(self, every_s: float) -> list[View]:
@@ -164,8 +164,8 @@ class ReplaySession(ShownSession):
         for obs in self._record.observations:
             if obs.src != LAB:
                 self._follow_injections(obs.t)
-                changed = not self._record.has_ticks and await self._advance_to(obs.t)
-                self._add_observation(obs, changed)
+                has_changed = not self._record.has_ticks and await self._advance_to(obs.t)
+                self._add_observation(obs, has_changed)
             await self._yield_to_loop()
         self._follow_injections(self._record.duration)
         self._add_frame(self._record.duration)
@@ -186,11 +186,11 @@ class ReplaySession(ShownSession):
 
     async def _advance_to(self, until: float) -> bool:
         """Add the ticks that the record lacks; return whether an incident changed."""
-        changed = False
+        has_changed = False
         for t in _iterate_steps(self._pipeline.cluster.t, until):
-            changed |= self._pipeline.advance(t)
+            has_changed |= self._pipeline.advance(t)
             await self._yield_to_loop()
-        return self._pipeline.advance(until) or changed
+        return self._pipeline.advance(until) or has_changed
 
     async def _yield_to_loop(self) -> None:
         if time.monotonic() > self._slice_end:
@@ -212,11 +212,15 @@ class ReplaySession(ShownSession):
             self._every *= 2
         self._events = self._timeline.events
         cluster = self._pipeline.cluster
-        diagnosed = self._pipeline.diagnosed
+        diagnosed_incidents = self._pipeline.diagnosed
         last = self._frames[-1]
-        if not last.timers or diagnosed != last.diagnosed or self._injections is not last.injections:
-            self._timing.update(self._injections, diagnosed, _build_diagnosis_run(diagnosed), cluster)
-        self._frames.append(_Frame(t, cluster, diagnosed, len(self._events), self._timing.timers, self._injections))
+        if not last.timers or diagnosed_incidents != last.diagnosed or self._injections is not last.injections:
+            self._timing.update(
+                self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster
+            )
+        self._frames.append(
+            _Frame(t, cluster, diagnosed_incidents, len(self._events), self._timing.timers, self._injections)
+        )
         self._times.append(t)
         self._version += 1
 
@@ -367,8 +371,8 @@ class ReplaySession(ShownSession):
 
 def _iterate_steps(start: float, end: float) -> Iterator[float]:
     """Yield times on the way through a long pause, until time alone can no longer change any detector."""
-    settled = start + MAX_DETECTOR_WAIT_S
-    while end - start > MAX_STEP_S and start < settled:
+    settled_at = start + MAX_DETECTOR_WAIT_S
+    while end - start > MAX_STEP_S and start < settled_at:
         start += MAX_STEP_S
         yield start
 
@@ -378,15 +382,15 @@ def _build_diagnosis_run(incidents: Sequence[DiagnosedIncident]) -> DiagnosisRun
     if not incidents:
         return None
     still_open = (each for each in reversed(incidents) if each.incident.ended is None)
-    diagnosed = max(still_open, key=rank_incident, default=incidents[-1])
+    diagnosed_incident = max(still_open, key=rank_incident, default=incidents[-1])
     return DiagnosisRun(
-        incident=diagnosed.incident.id,
+        incident=diagnosed_incident.incident.id,
         author="rules",
         status=DiagnosisStatus.DONE,
-        started=diagnosed.incident.opened,
-        text=diagnosed.diagnosis.narrative,
-        finished=diagnosed.incident.opened,  # the rules answer at once
-        diagnosis=diagnosed.diagnosis,
+        started=diagnosed_incident.incident.opened,
+        text=diagnosed_incident.diagnosis.narrative,
+        finished=diagnosed_incident.incident.opened,  # the rules answer at once
+        diagnosis=diagnosed_incident.diagnosis,
     )
 
 

@@ -19,11 +19,11 @@ _LABEL_SETTING = re.compile(r'^server\.labels\."([^"]+)" = "([^"]*)"$', re.MULTI
 
 def add_store_if_new(world: World, container: SimContainer) -> None:
     """Let a new container run a store, if its command starts one at an address that no other has."""
-    found = _STORE_COMMAND.search(" ".join((*container.entrypoint, *container.command)))
-    listed = (node.name for node in world.stores.values() if node.id in world.pd.stores.metas)
-    if found is None or found[1] in listed:
+    match = _STORE_COMMAND.search(" ".join((*container.entrypoint, *container.command)))
+    listed_stores = (node.name for node in world.stores.values() if node.id in world.pd.stores.metas)
+    if match is None or match[1] in listed_stores:
         return
-    node = StoreNode(world.kernel, world.engine, max(world.stores) + 1, found[1])
+    node = StoreNode(world.kernel, world.engine, max(world.stores) + 1, match[1])
     node.container = container
     node.labels = dict(_LABEL_SETTING.findall("\n".join(container.env)))
     node.pd = world.pd

@@ -15,13 +15,13 @@ DAMAGE_FOUND_S = 1.5  # after its start a store opens its files, and has not joi
 def lose_synced_writes(world: World, stores: Sequence[StoreNode], seconds: float) -> Callable[[], None]:
     """Kill and start stores after so many seconds. A region forgets those seconds if most of its replicas do."""
     raw = world.raw
-    earlier = dict(raw.committed)
+    earlier_values = dict(raw.committed)
     liars = {store.id for store in stores}
 
     def cut_power() -> None:
         for region in world.raft.regions.values():
             if len(liars & region.peers.keys()) >= region.majority:
-                raw.set_back(region, earlier)
+                raw.set_back(region, earlier_values)
         for store in stores:
             _kill_and_start(world, store)
 
@@ -38,12 +38,12 @@ def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
     def request_snapshot(_returned: StoreNode) -> None:
         world.kernel.call_later(SNAPSHOT_RETRIES_S, fail_snapshot)
 
-    others = [other for other in world.stores.values() if other is not store]
-    for other in others:
+    other_stores = [other for other in world.stores.values() if other is not store]
+    for other in other_stores:
         other.on_join.append(request_snapshot)
 
     def make_room() -> None:
-        for other in others:
+        for other in other_stores:
             other.on_join.remove(request_snapshot)
 
     return make_room

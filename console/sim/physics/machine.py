@@ -69,8 +69,8 @@ class Machine:
         owner = self.engine.containers.get(container.volumes_from or container.shares_netns_of, container)
         if isinstance(owner.process, StoreNode):
             return owner.process
-        shared = set(container.volumes.values())
-        return next((n for n in self.stores.values() if shared & set(n.container.volumes.values())), None)
+        shared_volumes = set(container.volumes.values())
+        return next((n for n in self.stores.values() if shared_volumes & set(n.container.volumes.values())), None)
 
     def hang_disk(self, container: SimContainer) -> Callable[[], None]:
         """Hold every sync of the server in a container. Returns a function that lets go."""

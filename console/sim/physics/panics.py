@@ -47,16 +47,16 @@ def panic(engine: SimEngine, container: SimContainer, message: str = _SNAPSHOT_E
 
 def plant_snapshot_panic(engine: SimEngine, raft: Raft, stores: Sequence[StoreNode]) -> None:
     """Let the store with most leaders panic whenever another one returns, unless that one has panicked itself."""
-    panicked: set[int] = set()
+    panicked_stores: set[int] = set()
 
     def fail_snapshot(returned: StoreNode) -> None:
-        if returned.id in panicked:
-            panicked.remove(returned.id)
+        if returned.id in panicked_stores:
+            panicked_stores.remove(returned.id)
             return
         senders = [store for store in stores if store is not returned and store.container.running]
         if senders and returned.container.running:
             sender = max(senders, key=lambda store: raft.leaders[store.id])
-            panicked.add(sender.id)
+            panicked_stores.add(sender.id)
             panic(engine, sender.container)
 
     def request_snapshot(returned: StoreNode) -> None:

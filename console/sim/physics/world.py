@@ -342,18 +342,18 @@ def _add_regions(world: World) -> None:
     cuts = find_split_keys(spec.records, spec.regions)
     peers_each = min(spec.replicas, len(ids))
     for i in range(spec.regions):
-        chosen = [ids[n] for n in _place_replicas(i, len(ids), spec.zones, peers_each)]
+        chosen_ids = [ids[n] for n in _place_replicas(i, len(ids), spec.zones, peers_each)]
         region = Region(
             FIRST_REGION_ID + i,
             cuts[i - 1] if i else b"",
             cuts[i] if i < len(cuts) else b"",
-            {store: 100_000 + 10 * i + k for k, store in enumerate(chosen)},
+            {store: 100_000 + 10 * i + k for k, store in enumerate(chosen_ids)},
         )
         region.weight = 1.0 / spec.regions
         region.version = spec.regions + 1
         region.keys = max(1, spec.records // spec.regions)
-        is_first_leading = not spec.balanced and ids[0] in chosen
-        world.raft.add_region(region, ids[0] if is_first_leading else chosen[0])
+        is_first_leading = not spec.balanced and ids[0] in chosen_ids
+        world.raft.add_region(region, ids[0] if is_first_leading else chosen_ids[0])
         world.pd.stores.add_region(region)
 
 

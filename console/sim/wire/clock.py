@@ -37,10 +37,10 @@ class SimClock:
         while target > self.world.now:
             self.world.advance(min(target, self.world.now + MAX_STEP_S))
             if target > self.world.now and time.monotonic() > deadline:
-                behind = (
+                behind_s = (
                     self.get_target_time() - self.world.now
                 )  # physics is too slow for this speed, so the world runs late
-                self._base -= behind
+                self._base -= behind_s
                 break
         return self.world.now
 
@@ -52,8 +52,8 @@ class SimClock:
         """Advance the world until cancelled."""
         while True:
             self.sync()
-            following = self.world.get_next_time()
-            wait = MAX_SLEEP_S if following is None else (following - self.get_target_time()) / self.speed
+            next_time = self.world.get_next_time()
+            wait = MAX_SLEEP_S if next_time is None else (next_time - self.get_target_time()) / self.speed
             self._woken.clear()
             try:
                 async with asyncio.timeout(min(MAX_SLEEP_S, max(MIN_SLEEP_S, wait))):
@@ -68,8 +68,8 @@ class SimClock:
     async def wait_for(self, op: SimOperation) -> int:
         """Wait until the operation has ended; return its value."""
         if not op.done:
-            ended = asyncio.Event()
-            op.on_done(ended.set)
+            ended_event = asyncio.Event()
+            op.on_done(ended_event.set)
             self.wake()
-            await ended.wait()
+            await ended_event.wait()
         return op.value

@@ -38,10 +38,10 @@ class MetricsPage:
 
     def add_family(self, name: str, kind: str, help_text: str, rows: Iterable[tuple[Mapping[str, str], float]]) -> None:
         """Add a complete family of plain series; without any series it is left out."""
-        listed = list(rows)
-        if listed:
+        listed_rows = list(rows)
+        if listed_rows:
             self.begin_family(name, kind, help_text)
-            for labels, value in listed:
+            for labels, value in listed_rows:
                 self.add_sample(name, value, labels)
 
     def add_histogram(

@@ -105,10 +105,10 @@ class PortListener:
         while self.state is not PortState.OPEN:
             if transport is None or transport.is_closing():
                 raise ConnectionResetError("hung up")
-            turned = self._state_changed
+            change_event = self._state_changed
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(0.5):
-                    await turned.wait()
+                    await change_event.wait()
         if transport is None or transport.is_closing():
             raise ConnectionResetError("hung up")
 
@@ -194,12 +194,12 @@ class PortListener:
         except OSError:
             conn.close()
             return
-        held = transport
-        self._transports.add(held)
+        held_transport = transport
+        self._transports.add(held_transport)
         if self.state in (PortState.REFUSED, PortState.RESET):
-            held.close()
+            held_transport.close()
         elif self.state is not PortState.OPEN:
-            held.pause_reading()
+            held_transport.pause_reading()
 
     def _list_transports(self) -> list[asyncio.Transport]:
         self._transports = {t for t in self._transports if not t.is_closing()}
@@ -227,23 +227,23 @@ class PortListener:
         """Remove our own connections from the queue; others that waited in it stay and are served."""
         if not self._fillers:
             return
-        ours = set()
+        own_sockets = set()
         for filler in self._fillers:
             with contextlib.suppress(OSError):
-                ours.add(filler.getsockname())
+                own_sockets.add(filler.getsockname())
         if self._listening_socket is not None:
             self._listening_socket.listen(MAX_BACKLOG)
-            waiting = []
+            waiting_sockets = []
             while True:
                 try:
                     conn, peer = self._listening_socket.accept()
                 except OSError:
                     break
-                if peer in ours:
+                if peer in own_sockets:
                     conn.close()
                 else:
-                    waiting.append(conn)
-            for conn in waiting:
+                    waiting_sockets.append(conn)
+            for conn in waiting_sockets:
                 conn.setblocking(False)
                 task = self._loop.create_task(self._accept_connection(conn))
                 self._tasks.add(task)

@@ -96,9 +96,9 @@ class Ports:
 
     def _open_member_ports(self, member: PdMember) -> None:
         container = member.container
-        published = self._open_member_port(member, "127.0.0.1", 0)
-        container.ports[CLIENT_PORT] = published.port
-        listeners = [published]
+        published_port = self._open_member_port(member, "127.0.0.1", 0)
+        container.ports[CLIENT_PORT] = published_port.port
+        listeners = [published_port]
         if self._direct:
             listeners.append(self._open_member_port(member, container.address, CLIENT_PORT))
         member.has_silent_connection = lambda: any(listener.has_silent_connection() for listener in listeners)
@@ -126,8 +126,8 @@ class Ports:
     def _open_store_ports(self, node: StoreNode) -> None:
         handle = StatusPort(self.world, self.clock, node).handle
         container = node.container
-        published = self._open_status_port(handle, container, "127.0.0.1", 0)
-        container.ports[STATUS_PORT] = published.port
+        published_port = self._open_status_port(handle, container, "127.0.0.1", 0)
+        container.ports[STATUS_PORT] = published_port.port
         container.ports[STORE_PORT] = self._open_grpc_port(node, "127.0.0.1", 0).port
         if self._direct:
             self._open_status_port(handle, container, container.address, STATUS_PORT)

@@ -65,9 +65,9 @@ class PortUpdater:
 
     def add_port(self, listener: PortListener, container: SimContainer, port: int, published: bool) -> None:
         """Add a port, whose state then follows the world."""
-        placed = ServedPort(listener, container, port, published)
-        self.served_ports.append(placed)
-        self._update_port(placed)
+        served_port = ServedPort(listener, container, port, published)
+        self.served_ports.append(served_port)
+        self._update_port(served_port)
 
     def refresh(self) -> None:
         """Update the state of every port."""

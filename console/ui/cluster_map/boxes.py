@@ -92,20 +92,24 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     cells = max(1, *(len(node.cells) for node in content.nodes))
     # The spare rows go to the parts in the order of their worth.
     ring_rows = min(1, spare) if tiers == 1 and in_row > 2 else 0
-    each = (spare - ring_rows) // tiers
-    inside = width - 2
-    grid = fit_grid(cells, inside, each)  # which leaves a row for the detail
+    rows_per_tier = (spare - ring_rows) // tiers
+    inner_width = width - 2
+    grid = fit_grid(cells, inner_width, rows_per_tier)  # which leaves a row for the detail
     is_spaced = grid is not None and grid.size is not CELL_SIZES[-1]
-    region_rows = grid.rows if grid and is_spaced else min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inside), 1 + each)
+    region_rows = (
+        grid.rows
+        if grid and is_spaced
+        else min(MAX_PLAIN_REGION_ROWS, math.ceil(cells / inner_width), 1 + rows_per_tier)
+    )
     if grid and is_spaced and width > MIN_BOX_WIDTH:
-        width -= (inside - grid.columns) % 2  # so that the cells stand in the middle
-    detail_rows = min(1, each - (region_rows - 1))
-    each -= region_rows - 1 + detail_rows
-    stem_rows = min(MAX_STEM_ROWS, each // 2)
-    used = ring_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
+        width -= (inner_width - grid.columns) % 2  # so that the cells stand in the middle
+    detail_rows = min(1, rows_per_tier - (region_rows - 1))
+    rows_per_tier -= region_rows - 1 + detail_rows
+    stem_rows = min(MAX_STEM_ROWS, rows_per_tier // 2)
+    used_rows = ring_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
     left = rail + (columns - rail - in_row * width - (in_row - 1) * gap) // 2
     has_ring = ring_rows > 0 or tiers > 1
-    return BoxPlan(in_row, width, gap, left, (spare - used) // 2, region_rows, detail_rows, stem_rows, has_ring)
+    return BoxPlan(in_row, width, gap, left, (spare - used_rows) // 2, region_rows, detail_rows, stem_rows, has_ring)
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
@@ -242,27 +246,27 @@ def _draw_box(canvas: Canvas, node: Node, left: int, top: int, plan: BoxPlan, *,
     is_unhealthy = node.component_status is not None and not node.component_status.is_over
     walls = _HEAVY_WALLS if is_unhealthy else _PLAIN_WALLS
     top_left, top_right, bottom_left, bottom_right, edge, wall, to_left, to_right, to_below = tuple(walls)
-    inside = plan.width - 2
+    inner_width = plan.width - 2
     name = node.stores[0]
     bottom = top + plan.box_rows - 1
-    canvas.write(left, top, (top_left + edge * inside + top_right, node.tone), name=name)
+    canvas.write(left, top, (top_left + edge * inner_width + top_right, node.tone), name=name)
     for y in range(top + 1, bottom):
-        canvas.write(left, y, (wall + " " * inside + wall, node.tone), name=name)
-    canvas.write(left, bottom, (bottom_left + edge * inside + bottom_right, node.tone), name=name)
+        canvas.write(left, y, (wall + " " * inner_width + wall, node.tone), name=name)
+    canvas.write(left, bottom, (bottom_left + edge * inner_width + bottom_right, node.tone), name=name)
     canvas.write(left + plan.width // 2, bottom, (to_below, node.tone))
     if left > plan.left or plan.has_ring:
         canvas.write(left, top + 1, (to_left, node.tone))
     if not is_last or plan.has_ring:
         canvas.write(left + plan.width - 1, top + 1, (to_right, node.tone))
-    title = ((" ", "t"), *node.build_title(inside - 2), (" ", "t"))
+    title = ((" ", "t"), *node.build_title(inner_width - 2), (" ", "t"))
     canvas.write(left + (plan.width - measure_width(title)) // 2, top, *title)
     words = _list_words(node, plan)
     region_rows = plan.box_rows - FRAME_ROWS - len(words)
     if region_rows:
-        cells = node.fit_cells(inside * region_rows)
-        draw_cells(canvas, cells, range(left + 1, left + 1 + inside), range(top + 1, top + 1 + region_rows))
+        cells = node.fit_cells(inner_width * region_rows)
+        draw_cells(canvas, cells, range(left + 1, left + 1 + inner_width), range(top + 1, top + 1 + region_rows))
     for y, (text, style) in enumerate(words, top + 1 + region_rows):
-        canvas.write(left + 1, y, (clip(text, inside).center(inside), style))
+        canvas.write(left + 1, y, (clip(text, inner_width).center(inner_width), style))
 
 
 def _list_words(node: Node, plan: BoxPlan) -> list[Span]:

@@ -80,7 +80,7 @@ def draw_cells(canvas: Canvas, cells: Sequence[Span], columns: range, rows: rang
 
 
 def _draw_tile(canvas: Canvas, left: int, top: int, size: CellSize, style: str) -> None:
-    inside = size.columns - 2
-    rows = [f"┌{'─' * inside}┐", *[f"│{' ' * inside}│"] * (size.rows - 2), f"└{'─' * inside}┘"]
+    inner_width = size.columns - 2
+    rows = [f"┌{'─' * inner_width}┐", *[f"│{' ' * inner_width}│"] * (size.rows - 2), f"└{'─' * inner_width}┘"]
     for y, row in enumerate(rows, top):
         canvas.write(left, y, (row, style))

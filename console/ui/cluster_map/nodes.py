@@ -74,10 +74,10 @@ class Node:
         """Return at most so many cells. Followers are left out first; of still more, each stands for an equal share."""
         if len(self.cells) <= room:
             return list(self.cells)
-        ranked = sorted((cell for cell in self.cells if cell != EMPTY_CELL), key=lambda cell: cell[1] == "dim")
-        if sum(cell[1] != "dim" for cell in ranked) <= room:
-            return ranked[:room]
-        return [ranked[n * len(ranked) // room] for n in range(room)]
+        ranked_cells = sorted((cell for cell in self.cells if cell != EMPTY_CELL), key=lambda cell: cell[1] == "dim")
+        if sum(cell[1] != "dim" for cell in ranked_cells) <= room:
+            return ranked_cells[:room]
+        return [ranked_cells[n * len(ranked_cells) // room] for n in range(room)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,16 +125,18 @@ def find_worse_link(left: Node, right: Node) -> LinkState:
 
 def join_labels(labels: Sequence[Label], room: int, gap: Span) -> list[tuple[str, Line]]:
     """Return the labels that fit, with their names and with gaps between them; the notable ones stay longest."""
-    kept = list(labels)
+    kept_labels = list(labels)
     while True:
         pieces: list[tuple[str, Line]] = []
-        for label in kept:
+        for label in kept_labels:
             pieces += [("", (gap,)), (label.name, label.text)]
-        if len(kept) < len(labels):
-            pieces.append(("", line((f" +{len(labels) - len(kept)}", "dim"))))
-        if len(kept) <= 1 or sum(measure_width(text) for _, text in pieces[1:]) <= room:
+        if len(kept_labels) < len(labels):
+            pieces.append(("", line((f" +{len(labels) - len(kept_labels)}", "dim"))))
+        if len(kept_labels) <= 1 or sum(measure_width(text) for _, text in pieces[1:]) <= room:
             return pieces[1:]
-        kept.remove(min(reversed(kept), key=lambda label: (label.component_status is not None, label.is_notable)))
+        kept_labels.remove(
+            min(reversed(kept_labels), key=lambda label: (label.component_status is not None, label.is_notable))
+        )
 
 
 class MapReader:
@@ -149,14 +151,14 @@ class MapReader:
         self._cluster = view.cluster
         self._status = build_cluster_status(view)
         self._selected = selected
-        shown = view.begun
-        self._injected = {target.service for injection in shown for target in injection.targets}
+        shown_injections = view.begun
+        self._injected = {target.service for injection in shown_injections for target in injection.targets}
         self._cuts = frozenset(
-            frozenset((target.service, other)) for i in shown for target in i.targets for other in i.far_side
+            frozenset((target.service, other)) for i in shown_injections for target in i.targets for other in i.far_side
         )
         self._injected.update(*self._cuts)
-        listed = view.cluster.region_list
-        has_list = listed.is_whole and is_list_current(view.cluster) and not self._status.is_unknown
+        region_list = view.cluster.region_list
+        has_list = region_list.is_whole and is_list_current(view.cluster) and not self._status.is_unknown
         self._regions = evaluate_shown_regions(view) if has_list else None
         causes = (cause for cause in self._status.causes if not cause.is_over)
         self._shows_heat = any(cause.diagnosis.fault == FaultWord.HOT_KEYS for cause in causes)
@@ -198,12 +200,14 @@ class MapReader:
         if len(groups) > max_nodes:
             notable = {*self._status.unhealthy_components, *self._injected, self._selected}
             unhealthy = self._status.unhealthy_components.keys()
-            ranked = sorted(
+            ranked_titles = sorted(
                 groups, key=lambda title: (unhealthy.isdisjoint(groups[title]), notable.isdisjoint(groups[title]))
             )
-            shown = set(ranked[: max_nodes - 1])
-            others = [name for title in ranked[max_nodes - 1 :] for name in groups[title]]
-            groups = {title: names for title, names in groups.items() if title in shown} | {"others": others}
+            shown_titles = set(ranked_titles[: max_nodes - 1])
+            other_names = [name for title in ranked_titles[max_nodes - 1 :] for name in groups[title]]
+            groups = {title: names for title, names in groups.items() if title in shown_titles} | {
+                "others": other_names
+            }
         return [
             self._build_store(title) if names == [title] else self._build_group(title, names)
             for title, names in groups.items()

@@ -142,11 +142,11 @@ class CommandPrompt(Prompt):
 
     def _complete_input(self) -> None:
         """Complete the input to the text that all suggestions share, or to the selected suggestion."""
-        shared = find_common_start([s.line for s in self.suggestions])
+        common_start = find_common_start([s.line for s in self.suggestions])
         if len(self.suggestions) == 1:
-            self._set_input(shared + " ")
-        elif len(shared) > len(self.input.value):
-            self._set_input(shared)
+            self._set_input(common_start + " ")
+        elif len(common_start) > len(self.input.value):
+            self._set_input(common_start)
         elif self.sheet.cursor:
             self._set_input(self.sheet.cursor + " ")
 
@@ -155,18 +155,22 @@ class CommandPrompt(Prompt):
         self.input.cursor_position = len(text)
 
     async def accept(self) -> None:
-        typed = self.input.value.strip()
-        if isinstance(parse_command(typed, self.view), Problem) and self.sheet.cursor.startswith(typed) and typed:
-            chosen = self.sheet.cursor  # an incomplete word stands for the selected suggestion
-            if isinstance(parse_command(chosen, self.view), Problem):
-                self._set_input(chosen + " ")
+        typed_text = self.input.value.strip()
+        if (
+            isinstance(parse_command(typed_text, self.view), Problem)
+            and self.sheet.cursor.startswith(typed_text)
+            and typed_text
+        ):
+            chosen_key = self.sheet.cursor  # an incomplete word stands for the selected suggestion
+            if isinstance(parse_command(chosen_key, self.view), Problem):
+                self._set_input(chosen_key + " ")
                 return
-            typed = chosen
+            typed_text = chosen_key
         self.close()
-        if typed:
-            if not self.history or self.history[-1] != typed:
-                self.history.append(typed)
-            self.host.post_message(CommandEntered(typed))
+        if typed_text:
+            if not self.history or self.history[-1] != typed_text:
+                self.history.append(typed_text)
+            self.host.post_message(CommandEntered(typed_text))
 
     async def cancel(self) -> None:
         if self.app.theme != self._theme_before:

@@ -71,17 +71,19 @@ class Picker(Overlay):
 
     def on_key(self, event: events.Key) -> None:
         """Narrow the list by a typed letter, or widen it by backspace."""
-        typed = (event.character or "").lower()
+        typed_text = (event.character or "").lower()
         if event.key == "backspace" and self.typed:
             self.typed = self.typed[:-1]
-        elif typed and typed in NAME_CHARACTERS:
-            self.typed += typed
+        elif typed_text and typed_text in NAME_CHARACTERS:
+            self.typed += typed_text
         else:
             return
         event.stop()
         self.refresh_content()
-        found = [row.key for row in self.build_rows(self.columns) if row.key]
-        self.sheet.select_row(next((name for name in found if name.startswith(self.typed)), next(iter(found), "")))
+        matching_kinds = [row.key for row in self.build_rows(self.columns) if row.key]
+        self.sheet.select_row(
+            next((name for name in matching_kinds if name.startswith(self.typed)), next(iter(matching_kinds), ""))
+        )
 
     async def cancel(self) -> None:
         """Show the whole list again; where it is whole, close."""
@@ -110,8 +112,10 @@ class KindPicker(Picker):
     def build_rows(self, columns: int) -> list[Row]:
         entries = [entry for entry in self.view.faults if self.typed in entry.fault.kind]
         if not entries:
-            why = f"no kind has {self.typed!r} in its name" if self.typed else "the kinds of faults are not known yet"
-            return [Row(line((why, "dim")))]
+            reason = (
+                f"no kind has {self.typed!r} in its name" if self.typed else "the kinds of faults are not known yet"
+            )
+            return [Row(line((reason, "dim")))]
         entries.sort(key=lambda entry: not can_inject(self.view, entry.fault, self.target))
         rows: list[Row] = []
         for heading, group in groupby(entries, key=self._choose_heading):
@@ -128,8 +132,8 @@ class KindPicker(Picker):
         if entry is None:
             return
         if not entry.availability.ok:
-            why = " — ".join(filter(None, (entry.availability.reason, entry.availability.remedy)))
-            self.post_message(Notice(f"{entry.fault.kind} cannot work here: {why}", "warn"))
+            reason = " — ".join(filter(None, (entry.availability.reason, entry.availability.remedy)))
+            self.post_message(Notice(f"{entry.fault.kind} cannot work here: {reason}", "warn"))
             return
         if not can_inject(self.view, entry.fault, self.target):
             await self.host.open_overlay(TargetPicker(entry.fault))

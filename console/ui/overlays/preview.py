@@ -158,14 +158,14 @@ class PreviewForm(Overlay):
     def _build_text_rows(
         self, label: str, text: str, columns: int, style: str = "t", label_style: str = "head"
     ) -> list[Row]:
-        shown = hide_private(text) if self.view.is_presented else text
-        rows = wrap(shown, columns - LABEL_WIDTH - 1) if text else []
+        shown_text = hide_private(text) if self.view.is_presented else text
+        rows = wrap(shown_text, columns - LABEL_WIDTH - 1) if text else []
         leads = [pad(line((label if n == 0 else "", label_style)), LABEL_WIDTH + 1) for n in range(len(rows))]
         return [Row(line(*lead, (r, style))) for lead, r in zip(leads, rows, strict=True)]
 
     def _build_field(self, param: Param, columns: int) -> Line:
-        typing = self._current_field is param and self._typed_digits
-        value = f"{self._typed_digits}_" if typing else format_value(self.values[param.name])
+        is_typing = self._current_field is param and self._typed_digits
+        value = f"{self._typed_digits}_" if is_typing else format_value(self.values[param.name])
         limits = f"{format_value(param.low)} to {format_value(param.high)}"
         name = pad(line((param.name, "head")), LABEL_WIDTH + 1)
         head = line(*name, (f" {value} ", "field"), f" {param.unit}")

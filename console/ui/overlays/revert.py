@@ -56,8 +56,8 @@ def build_result_rows(revert: Revert, columns: int, *, is_presented: bool = Fals
     tone = "dim" if revert.outcome is Outcome.COMPLETE else "warn"
     lines = [(t, "dim") for t in revert.verified] + ([(revert.detail, tone)] if revert.detail else [])
     for text, text_style in lines:
-        shown = hide_private(text) if is_presented else text
-        rows += [Row(line(("  ", "t"), (r, text_style))) for r in wrap(shown, columns - 2)]
+        shown_text = hide_private(text) if is_presented else text
+        rows += [Row(line(("  ", "t"), (r, text_style))) for r in wrap(shown_text, columns - 2)]
     return rows
 
 
@@ -74,10 +74,14 @@ class RevertOverlay(Overlay):
     @property
     def progress(self) -> RevertProgress:
         """The progress that the session reports, or the final results."""
-        reported = self.view.revert
+        reported_progress = self.view.revert
         if self.results is not None:
             return RevertProgress(len(self.results), len(self.results), self.results, True)
-        return reported if reported is not None and not reported.finished else RevertProgress(len(self.view.active), 0)
+        return (
+            reported_progress
+            if reported_progress is not None and not reported_progress.finished
+            else RevertProgress(len(self.view.active), 0)
+        )
 
     @property
     def finished(self) -> bool:
@@ -109,9 +113,9 @@ class RevertOverlay(Overlay):
                 *self.build_ending(columns),
             ]
         part = progress.done / progress.total if progress.total else 0.0
-        reverted = sum(r.outcome is Outcome.COMPLETE for r in progress.results)
+        reverted_count = sum(r.outcome is Outcome.COMPLETE for r in progress.results)
         label = (
-            f" {reverted} of {progress.total} reverted"
+            f" {reverted_count} of {progress.total} reverted"
             if progress.finished
             else f" {progress.done} of {progress.total} done"
         )
@@ -119,9 +123,9 @@ class RevertOverlay(Overlay):
         rows = [Row(line(*draw_bar(part, max(10, columns - len(label) - 2), tone), (label, "strong"))), Row(EMPTY_LINE)]
         for revert in progress.results:
             rows += build_result_rows(revert, columns, is_presented=self.view.is_presented)
-        waiting = progress.total - len(progress.results)
-        if waiting > 0 and not progress.finished:
-            rows.append(Row(line((f"reverting {pluralize(waiting, 'injection')}…", "warn"))))
+        waiting_count = progress.total - len(progress.results)
+        if waiting_count > 0 and not progress.finished:
+            rows.append(Row(line((f"reverting {pluralize(waiting_count, 'injection')}…", "warn"))))
         return rows + self.build_ending(columns)
 
     def build_ending(self, columns: int) -> list[Row]:

@@ -98,8 +98,8 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     if cause is None or cause.diagnosis.is_over:
         return _choose_author(view)
     if cause.reverted is None:
-        chosen = _choose_author(view)
-        return chosen and replace(chosen, severity=status.raise_severity(chosen.severity))
+        chosen_author = _choose_author(view)
+        return chosen_author and replace(chosen_author, severity=status.raise_severity(chosen_author.severity))
     clients = f" {status.client_state.words.capitalize()}." if status.client_state is not None else ""
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
@@ -219,9 +219,11 @@ class DiagnosisView(Pane):
             is_paused = self._is_writing and not self.follow
             return super().build_footer() if is_paused else line(("esc", "key"), (" cancels", "dim"))
         below = len(self._all_rows) - self.first_row - self.body_height
-        more = line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
+        more_line = line((f"{below} more below", "dim")) if below > 0 else EMPTY_LINE
         has_evidence = find_shown_run(self.view) is not None and not self.shows_evidence
-        return join_parts([line(("E", "key"), (" evidence", "dim")) if has_evidence else (), more], self.body_width - 2)
+        return join_parts(
+            [line(("E", "key"), (" evidence", "dim")) if has_evidence else (), more_line], self.body_width - 2
+        )
 
     def build_rows(self, columns: int) -> list[Row]:
         run = find_shown_run(self.view)
@@ -235,8 +237,8 @@ class DiagnosisView(Pane):
         has_stalled = diagnosis is not None and bool(diagnosis.stalled_s)
         if not has_stalled and any(i.flicker for i in self.view.incidents if i.id == run.incident):
             rows.append(line(("withdrawn: a false alarm, no action is needed", "warn")))
-        others = [*unseen, *build_other_incidents(self.view, run, columns)]
-        rows += others  # above the narrative, whose length would push them out of sight
+        other_lines = [*unseen, *build_other_incidents(self.view, run, columns)]
+        rows += other_lines  # above the narrative, whose length would push them out of sight
         if diagnosis is not None:
             rows += build_narrative(diagnosis, columns, is_of_rules=is_of_rules, is_beside_model=is_model)
         rows += self._build_contradiction(run, columns)
@@ -253,7 +255,12 @@ class DiagnosisView(Pane):
             rows += build_hypotheses(diagnosis, columns)
         if run.note and not is_model:
             rows += [EMPTY_LINE, *_wrap_paragraph(run.note, columns, "dim")]
-        if diagnosis is not None and diagnosis.is_over and not others and not build_cluster_status(self.view).causes:
+        if (
+            diagnosis is not None
+            and diagnosis.is_over
+            and not other_lines
+            and not build_cluster_status(self.view).causes
+        ):
             rows = [line(*((text, "dim") for text, _ in row)) for row in rows]
         if run.score is not None:
             label = line(("injected", "head"))
@@ -293,16 +300,17 @@ class DiagnosisView(Pane):
         return rows
 
     def _build_contradiction(self, run: DiagnosisRun, columns: int) -> list[Line]:
-        other = find_contradiction(self.view)
-        if other is None or other.diagnosis is None or run.diagnosis is None:
+        other_run = find_contradiction(self.view)
+        if other_run is None or other_run.diagnosis is None or run.diagnosis is None:
             return []
-        mine = run.diagnosis
-        theirs = other.diagnosis
+        own_diagnosis = run.diagnosis
+        other_diagnosis = other_run.diagnosis
         message = (
-            f"{run.author} says {mine.fault} {mine.component}, {other.author} says {theirs.fault} {theirs.component}."
+            f"{run.author} says {own_diagnosis.fault} {own_diagnosis.component}, "
+            f"{other_run.author} says {other_diagnosis.fault} {other_diagnosis.component}."
         )
         rows = [EMPTY_LINE, line(("▲ CONTRADICTION ", "chip-warn")), *_wrap_paragraph(message, columns, "warn")]
-        test = find_deciding_test(run, other)
+        test = find_deciding_test(run, other_run)
         return rows + (
             _wrap_paragraph(test, columns, "strong", line(("decide by", "head")), LABEL_WIDTH) if test else []
         )
@@ -367,22 +375,22 @@ def build_narrative(diagnosis: Diagnosis, columns: int, *, is_of_rules: bool, is
     if not is_of_rules:
         head = join_parts([line((diagnosis.summary, "strong")), line(_build_severity(diagnosis))], columns, ("  ", "t"))
         return [head, *_wrap_paragraph(diagnosis.narrative, columns)]
-    rest = diagnosis.narrative.partition(". ")[2]
+    later_sentences = diagnosis.narrative.partition(". ")[2]
     confidence = "" if diagnosis.fault == FaultWord.UNKNOWN else f" ({format_confidence(diagnosis.confidence)})"
     headline = f"{diagnosis.headline}{confidence}."
     label, indent = (line(("rules", "head")), 7) if is_beside_model else (EMPTY_LINE, 0)
     rows = _wrap_paragraph(headline, columns, "strong", label, indent)
-    return rows + (_wrap_paragraph(rest, columns, indent=indent) if rest else [])
+    return rows + (_wrap_paragraph(later_sentences, columns, indent=indent) if later_sentences else [])
 
 
 def build_other_incidents(view: View, run: DiagnosisRun, columns: int) -> list[Line]:
     """Return the headline of each other incident whose cause lasts; the worst one fills the pane."""
-    others = [
+    other_causes = [
         c
         for c in build_cluster_status(view).causes
         if c.incident.sure and not c.is_over and c.incident.id != run.incident
     ]
-    headlines = (f"{cause.diagnosis.headline}." for cause in others[-MAX_OTHER_INCIDENTS:])
+    headlines = (f"{cause.diagnosis.headline}." for cause in other_causes[-MAX_OTHER_INCIDENTS:])
     return [row for headline in headlines for row in _wrap_paragraph(headline, columns, "strong")]
 
 
@@ -396,9 +404,9 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
             return []
         if view.read_only:
             return [EMPTY_LINE, *_wrap_paragraph("Revert this injected fault where it was injected.", columns)]
-        how = ("x", "key") if len(list_shown_injections(view)) == 1 else (f":revert {cause.place}", "key")
-        hint = line(how, (" reverts the fault.", "t"))
-        return [EMPTY_LINE, hint if measure_width(hint) <= columns else line(how, (" reverts it.", "t"))]
+        revert_hint = ("x", "key") if len(list_shown_injections(view)) == 1 else (f":revert {cause.place}", "key")
+        hint = line(revert_hint, (" reverts the fault.", "t"))
+        return [EMPTY_LINE, hint if measure_width(hint) <= columns else line(revert_hint, (" reverts it.", "t"))]
     rows = _wrap_paragraph(diagnosis.action, columns, "strong", label, LABEL_WIDTH)
     for n, command in enumerate(diagnosis.commands):
         rows += _wrap_paragraph(command, columns, "info", line(("" if n else "commands", "head")), LABEL_WIDTH)
@@ -415,9 +423,12 @@ def build_action(diagnosis: Diagnosis, cause: Injection | None, view: View, colu
 
 def build_hypotheses(diagnosis: Diagnosis, columns: int) -> list[Line]:
     """Return the best hypothesis and its plausible rivals."""
-    shown = (h for n, h in enumerate(diagnosis.hypotheses) if not n or h.confidence >= MIN_SHOWN_CONFIDENCE)
-    shown = (replace(h, test="") if diagnosis.is_over else h for h in shown)
-    return [EMPTY_LINE, *(row for rank, h in enumerate(shown, 1) for row in _build_hypothesis(rank, h, columns))]
+    shown_hypotheses = (h for n, h in enumerate(diagnosis.hypotheses) if not n or h.confidence >= MIN_SHOWN_CONFIDENCE)
+    shown_hypotheses = (replace(h, test="") if diagnosis.is_over else h for h in shown_hypotheses)
+    return [
+        EMPTY_LINE,
+        *(row for rank, h in enumerate(shown_hypotheses, 1) for row in _build_hypothesis(rank, h, columns)),
+    ]
 
 
 def _build_hypothesis(rank: int, h: Hypothesis, columns: int) -> list[Line]:

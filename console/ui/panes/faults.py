@@ -72,15 +72,15 @@ def measure_life_left(injection: Injection, view: View) -> float:
 
 def list_shown_injections(view: View) -> list[tuple[Injection, str]]:
     """Return the active injections, each with its progress in words. Of a series only the present step is listed."""
-    shown = list[tuple[Injection, str]]()
+    shown_injections = list[tuple[Injection, str]]()
     for request in group_by_request(view.injections):
         active = [injection for injection in request if injection.state.live]
         if active and active[0].kind == FaultWord.ROLLING_RESTART and active[0].state in _SERIES_WORDS:
             step = f"{len(request) - len(active) + 1} of {len(request)}"
-            shown.append((active[0], f"{step}: {_SERIES_WORDS[active[0].state]}"))
+            shown_injections.append((active[0], f"{step}: {_SERIES_WORDS[active[0].state]}"))
         else:
-            shown += [(injection, _describe_progress(injection, view)) for injection in active]
-    return shown
+            shown_injections += [(injection, _describe_progress(injection, view)) for injection in active]
+    return shown_injections
 
 
 def _describe_progress(injection: Injection, view: View) -> str:
@@ -113,28 +113,30 @@ class Faults(Pane):
         if view.disarmed:
             rows = [*map(Row, build_disarmed_bar(view.disarmed, columns)), *rows]
         if not rows:
-            nothing = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
-            rows = [Row(line((f"○ {nothing}", "dim")))]
+            empty_text = "nothing is injected" if view.cluster.instances else "this console has injected nothing"
+            rows = [Row(line((f"○ {empty_text}", "dim")))]
         active = {injection.id for injection in view.active}
-        ended = (t for t in view.timers[-MAX_EARLIER:] if not t.running or (t.reverted and t.injection not in active))
-        earlier = [build_outcome(timer, view) for timer in ended][::-1]
-        width = min(columns // 3, max((count_cells(outcome.title) for outcome in earlier), default=0))
-        earlier.sort(key=lambda outcome: not outcome.is_injected)  # the faults come first
-        lines = [_build_outcome_line(outcome, width, columns) for outcome in earlier]
+        ended_timers = (
+            t for t in view.timers[-MAX_EARLIER:] if not t.running or (t.reverted and t.injection not in active)
+        )
+        earlier_outcomes = [build_outcome(timer, view) for timer in ended_timers][::-1]
+        width = min(columns // 3, max((count_cells(outcome.title) for outcome in earlier_outcomes), default=0))
+        earlier_outcomes.sort(key=lambda outcome: not outcome.is_injected)  # the faults come first
+        lines = [_build_outcome_line(outcome, width, columns) for outcome in earlier_outcomes]
         return rows + [Row(each) for each in lines if is_match(self.filter_text, get_plain_text(each))]
 
     def _build_injection(self, injection: Injection, progress: str, columns: int) -> list[Row]:
-        what = line(*name_injection(injection), "  ")
+        label = line(*name_injection(injection), "  ")
         state = line((progress, _STATE_STYLES.get(injection.state, "dim")))
         if injection.state.stuck or injection.state.undone:
             note = injection.note or "needs attention: see chaos-console injections"
-            return [Row(line(*what, *state), injection.id), Row(cut(line("  ", (note, "warn")), columns))]
+            return [Row(line(*label, *state), injection.id), Row(cut(line("  ", (note, "warn")), columns))]
         if not _has_time_left(injection):
-            return [Row(line(*what, *state), injection.id)]
-        left = line(" ", *self._build_time_left(injection))
-        room = columns - measure_width(what) - measure_width(state) - TIME_LEFT_WIDTH - 2
+            return [Row(line(*label, *state), injection.id)]
+        time_left = line(" ", *self._build_time_left(injection))
+        room = columns - measure_width(label) - measure_width(state) - TIME_LEFT_WIDTH - 2
         drain = draw_bar(measure_life_left(injection, self.view), room, "act") if room >= MIN_BAR_WIDTH else ()
-        return [Row(line(*what, *state, "  " if drain else "", *drain, *left), injection.id)]
+        return [Row(line(*label, *state, "  " if drain else "", *drain, *time_left), injection.id)]
 
     def _build_time_left(self, injection: Injection) -> Line:
         left_s = measure_time_left(injection, self.view)

@@ -78,13 +78,17 @@ class RegionTable(Listing):
 
     def build_status(self) -> Line:
         cluster = self.view.cluster
-        listed = cluster.region_list
+        region_list = cluster.region_list
         has_list = _has_list(self.view)
-        total = cluster.regions.total if not has_list else listed.total
+        total = cluster.regions.total if not has_list else region_list.total
         parts = [] if total is None else [line((pluralize(total, "region"), "dim"))]
-        if has_list and listed.at is not None and (listed.error or self.view.now - listed.at > STALE_LIST_S):
-            parts.insert(0, line((f"as of {format_age(self.view.now - listed.at)} ago", "warn")))
-        if has_list and listed.is_whole:
+        if (
+            has_list
+            and region_list.at is not None
+            and (region_list.error or self.view.now - region_list.at > STALE_LIST_S)
+        ):
+            parts.insert(0, line((f"as of {format_age(self.view.now - region_list.at)} ago", "warn")))
+        if has_list and region_list.is_whole:
             counts = Counter(health.state for health in self.evaluated)
             problems = (state for state in RegionState if counts[state] and state is not RegionState.OK)
             parts += [line((f"{counts[s]} {s.value}", _STATE_STYLES.get(s, "warn"))) for s in problems]
@@ -103,25 +107,25 @@ class RegionTable(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         view = self.view
-        listed = self.view.cluster.region_list
+        region_list = self.view.cluster.region_list
         self._needs_legend = False
         if not _has_list(view):
             return [*_build_store_rows(view, columns), *_build_note(_explain_missing_list(view), columns)]
-        shown = [h for h in self.evaluated if is_match(self.filter_text, _build_search_text(h))]
+        shown_regions = [h for h in self.evaluated if is_match(self.filter_text, _build_search_text(h))]
         stores = sorted(
             {*_list_stores(view.cluster), *(n for h in self.evaluated for n in h.peers)}, key=natural_sort_key
         )
         width = max((count_cells(name) + 2 for name in stores), default=0)
         room = (columns - OTHER_COLUMNS_WIDTH) // max(1, len(stores)) - 1
-        if listed.is_whole and width <= room:
+        if region_list.is_whole and width <= room:
             self._needs_legend = room < WORD_WIDTH
             width = width if self._needs_legend else max(width, min(room, WORD_WIDTH + 1))
-            rows = self._build_matrix(shown, stores, width, columns)
+            rows = self._build_matrix(shown_regions, stores, width, columns)
         else:
-            rows = [*_build_store_rows(view, columns), *_build_list(shown, view, columns)]
-        if not shown and self.filter_text:
+            rows = [*_build_store_rows(view, columns), *_build_list(shown_regions, view, columns)]
+        if not shown_regions and self.filter_text:
             return [*rows, *_build_note("no row matches the filter", columns)]
-        note = "" if listed.is_whole or shown else "Unhealthy, hot and moving regions appear here."
+        note = "" if region_list.is_whole or shown_regions else "Unhealthy, hot and moving regions appear here."
         return [*rows, *_build_note(note, columns)]
 
     def _build_matrix(self, shown: list[RegionHealth], stores: list[str], width: int, columns: int) -> list[Row]:
@@ -194,25 +198,31 @@ def _build_store_name(view: View, name: str) -> Line:
 def _build_store_rows(view: View, columns: int) -> list[Row]:
     """Return the summary by store; of many stores the unhealthy ones, then those with the most leaders."""
     cluster = view.cluster
-    known = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
-    lost = build_cluster_status(view).lost
-    leaders = {name: 0 if name in lost else pd.leaders or 0 for name, pd in known.items()}
-    ranked = sorted(known, key=lambda name: (name not in lost and known[name].state == "Up", -leaders[name]))
-    shown = sorted(ranked[:MAX_STORE_ROWS], key=natural_sort_key)
-    most = max(1, *leaders.values(), 1)
-    table = fit_grid((fit_column(_STORE_COLUMNS[0], [f"  {n}" for n in shown], 30), *_STORE_COLUMNS[1:]), columns)
+    pd_stores = {name: pd for name in _list_stores(cluster) if (pd := cluster.stores[name].pd) is not None}
+    lost_components = build_cluster_status(view).lost
+    leaders = {name: 0 if name in lost_components else pd.leaders or 0 for name, pd in pd_stores.items()}
+    ranked_stores = sorted(
+        pd_stores, key=lambda name: (name not in lost_components and pd_stores[name].state == "Up", -leaders[name])
+    )
+    shown_stores = sorted(ranked_stores[:MAX_STORE_ROWS], key=natural_sort_key)
+    max_leaders = max(1, *leaders.values(), 1)
+    table = fit_grid(
+        (fit_column(_STORE_COLUMNS[0], [f"  {n}" for n in shown_stores], 30), *_STORE_COLUMNS[1:]), columns
+    )
     rows = [Row(table.build_header())]
-    for name in shown:
+    for name in shown_stores:
         cells: dict[str, Cell] = {
             "name": _build_store_name(view, name),
-            "state": describe_pd_state(known[name]),
-            "regions": (format_count(known[name].regions or 0), "t"),
+            "state": describe_pd_state(pd_stores[name]),
+            "regions": (format_count(pd_stores[name].regions or 0), "t"),
             "leaders": (format_count(leaders[name]), "strong"),
-            "bar": draw_bar(leaders[name] / most, BAR_WIDTH, "ok"),
+            "bar": draw_bar(leaders[name] / max_leaders, BAR_WIDTH, "ok"),
         }
         rows.append(Row(table.build_row(cells)))
-    if len(known) > len(shown):
-        rows.append(Row(line((f"and {pluralize(len(known) - len(shown), 'other store')}: see :stores", "dim"))))
+    if len(pd_stores) > len(shown_stores):
+        rows.append(
+            Row(line((f"and {pluralize(len(pd_stores) - len(shown_stores), 'other store')}: see :stores", "dim")))
+        )
     return rows
 
 
@@ -312,7 +322,7 @@ class RegionText(Listing, can_focus=False):
         peers = ", ".join(f"{name} {state.value}" for name, state in self._health.peers.items())
         if self._health.leader is None and region.leader is not None:
             peers += f"; PD still names {name_store(self._view.cluster, region.leader)} as the leader"
-        labelled = (
+        fields = (
             ("peers", peers),
             ("from", format_key(region.start) or "the first key"),
             ("up to", format_key(region.end) or "the last key"),
@@ -320,7 +330,7 @@ class RegionText(Listing, can_focus=False):
         )
         rows = [
             line(*pad(line((label if n == 0 else "", "head")), LABEL_WIDTH), part)
-            for label, text in labelled
+            for label, text in fields
             for n, part in enumerate(wrap(text, columns - LABEL_WIDTH))
         ]
         if change := _build_change(region, self._view):

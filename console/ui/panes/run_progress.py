@@ -81,12 +81,12 @@ class RunProgress(Listing):
 
 
 def _build_preview(entry: ExperimentEntry, columns: int) -> list[Line]:
-    labelled = [("hypothesis", entry.hypothesis), *(("method", m) for m in entry.method)]
+    fields = [("hypothesis", entry.hypothesis), *(("method", m) for m in entry.method)]
     limits = f"{pluralize(entry.targets, 'target')}, {entry.duration_s:g} s, then everything is reverted"
-    labelled += [("limits", limits), *(("criteria", c) for c in entry.criteria)] + [
+    fields += [("limits", limits), *(("criteria", c) for c in entry.criteria)] + [
         ("aborts if", a) for a in entry.abort_if
     ]
-    return [row for label, text in labelled for row in _build_labelled_lines(label, text, columns)]
+    return [row for label, text in fields for row in _build_labelled_lines(label, text, columns)]
 
 
 def _build_labelled_lines(label: str, text: str, columns: int) -> list[Line]:

@@ -28,7 +28,7 @@ def build_event_line(event: TimelineEvent, *, with_source: bool = True) -> Line:
 def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[TimelineEvent]:
     """Return the events that match a filter: `from:docker` is a source, `on:tikv1` a component, and all other words a
     text in source, tone or text."""
-    rest = []
+    remaining_events = []
     for word in filter_text.split(" "):
         key, colon, value = word.partition(":")
         if colon and value and key == "from":
@@ -37,8 +37,8 @@ def filter_events(events: tuple[TimelineEvent, ...], filter_text: str) -> list[T
             name = re.compile(rf"(?<![\w-]){re.escape(value)}(?![\w-])", re.IGNORECASE)
             events = tuple(e for e in events if name.search(e.text))
         else:
-            rest.append(word)
-    text = " ".join(rest)
+            remaining_events.append(word)
+    text = " ".join(remaining_events)
     return [e for e in events if not text or is_match(text, f"{e.source} {e.tone} {e.text}")]
 
 
@@ -61,10 +61,10 @@ class Strip(Listing, can_focus=False):
         events = filter_events(self.view.timeline, self.filter_text)
         if not self.filter_text:  # the addresses of a simulated cluster are for those who look them up
             events = [event for event in events if (event.source, event.tone) != (SIMULATED_SOURCE, "info")]
-        nothing = "no event matches the filter" if self.filter_text else "events appear here as they happen"
+        empty_text = "no event matches the filter" if self.filter_text else "events appear here as they happen"
         return [
             build_event_line(event, with_source=self.size.width >= MIN_SOURCE_COLUMNS) for event in events[-count:]
-        ] or [line((nothing, "dim"))]
+        ] or [line((empty_text, "dim"))]
 
     def build_rows(self, columns: int) -> list[Row]:  # noqa: ARG002
         return [Row(each) for each in self._list_lines(self.body_height)]

@@ -126,13 +126,13 @@ class Throughput(Pane):
         if last is None or state not in (*UNIT_BY_STATE, LoadState.ZERO):
             return [self._build_load_hint()]
         if state in (LoadState.SERVED, LoadState.SQL) or state is LoadState.ZERO:
-            whose = state.value
+            source_label = state.value
         else:
-            whose = "of the check's clients" if self.view.cluster.workload.by_check else ""
+            source_label = "of the check's clients" if self.view.cluster.workload.by_check else ""
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
         latencies = self._list_latencies(last) if last.count else []  # those of no request would look healthy
-        return [rate, line((whose, "dim")), failed, *latencies]
+        return [rate, line((source_label, "dim")), failed, *latencies]
 
     def _build_rate(self, last: Interval, unit: str) -> Line:
         """Return the last rate, beside the usual one where it is far from that."""

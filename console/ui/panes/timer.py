@@ -66,8 +66,8 @@ def _name_figure(timer: Timer) -> str:
 
 def list_lanes(timer: Timer, view: View) -> list[Lane]:
     """Return the vantage points, the diagnosis and PD's own notice."""
-    seen = dict(timer.lanes)
-    times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), seen.get(v)) for v in Vantage]
+    lane_times = dict(timer.lanes)
+    times = [(_NAME_BY_LANE.get(v) or name_vantage(v.value, view.cluster), lane_times.get(v)) for v in Vantage]
     times.sort(key=lambda pair: pair[0] == PD_DATA)
     times.insert(-1, ("diagnosed", timer.diagnosed))
     return [_build_lane(timer, name, t) for name, t in (*times, (PD_NOTICED, timer.pd_noticed))]
@@ -85,13 +85,13 @@ def _build_lane(timer: Timer, name: str, t: float | None) -> Lane:
 
 def compare_with_pd(timer: Timer) -> Span:
     """Return how the console's detection compares with PD's own notice."""
-    detected = timer.detected
+    detected_at = timer.detected
     if timer.before:
         return ("it began before this session", "dim")
-    if detected is None:
+    if detected_at is None:
         return ("not detected yet" if timer.running else "not detected", "dim")
     if timer.pd_noticed is not None:
-        lead_s = timer.pd_noticed - detected
+        lead_s = timer.pd_noticed - detected_at
         if lead_s < SAME_TIME_S:
             return ("PD noticed it first", "dim")
         return (f"{format_seconds(lead_s)} before PD noticed", "accent")
@@ -128,10 +128,10 @@ class DetectionTimer(Pane):
         if count == 1:
             return [join_parts(parts, columns)]
         title = line((timer.title, "act"))
-        rest = [part for part in parts if part != title]
+        other_parts = [part for part in parts if part != title]
         if height < 1:
-            return [join_parts([title, *rest], columns)]
-        return [title, line("  ", *join_parts(rest, columns - 2))]
+            return [join_parts([title, *other_parts], columns)]
+        return [title, line("  ", *join_parts(other_parts, columns - 2))]
 
     def _draw_figure(self, timer: Timer) -> list[Line]:
         style = "dim" if timer.detected is None else "strong"
@@ -140,13 +140,13 @@ class DetectionTimer(Pane):
 
     def _draw_with_lanes(self, timer: Timer, columns: int, height: int) -> list[Line]:
         words, style = ("the clock starts with the injection", "dim") if timer is IDLE_TIMER else compare_with_pd(timer)
-        left = [*self._draw_figure(timer), line((_name_figure(timer), "dim"))]
-        left += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
+        left_lines = [*self._draw_figure(timer), line((_name_figure(timer), "dim"))]
+        left_lines += [line((row, style)) for row in wrap(words, FIGURE_WIDTH - 2)]
         lanes = list_lanes(timer, self.view)
-        if len(lanes) + len(later := list_later_lanes(timer)) <= height:
-            lanes += later
+        if len(lanes) + len(later_lanes := list_later_lanes(timer)) <= height:
+            lanes += later_lanes
         right = [self._draw_lane(lane, timer, columns - FIGURE_WIDTH) for lane in lanes]
-        return [(*pad(a, FIGURE_WIDTH), *b) for a, b in zip_longest(left, right, fillvalue=EMPTY_LINE)]
+        return [(*pad(a, FIGURE_WIDTH), *b) for a, b in zip_longest(left_lines, right, fillvalue=EMPTY_LINE)]
 
     def _draw_brief(self, timer: Timer, columns: int) -> list[Line]:
         """Return the figure with three lines beside it."""
@@ -197,10 +197,10 @@ class DetectionTimer(Pane):
         if not timer.injection and not timer.before:
             return [title, line((NOT_INJECTED, "dim")), line(compare_with_pd(timer))]
         if timer.detected is not None and not timer.before:
-            seen = line(("detected after ", "dim"), (f"{format_figure(timer, self.view.now)} s", "strong"))
-            return [seen, line(compare_with_pd(timer)), title]
-        waited = f" ({format_duration(self.view.now - timer.zero)})" if timer.running and not timer.before else ""
-        return [line(compare_with_pd(timer), (waited, "dim")), title]
+            detection_line = line(("detected after ", "dim"), (f"{format_figure(timer, self.view.now)} s", "strong"))
+            return [detection_line, line(compare_with_pd(timer)), title]
+        waited_text = f" ({format_duration(self.view.now - timer.zero)})" if timer.running and not timer.before else ""
+        return [line(compare_with_pd(timer), (waited_text, "dim")), title]
 
     def build_status(self) -> Line:
         timers = list_shown_timers(self.view)
@@ -210,10 +210,10 @@ class DetectionTimer(Pane):
     def build_footer(self) -> Line:
         """Return the later events, where they have no lanes."""
         timers = list_shown_timers(self.view)
-        later = list_later_lanes(timers[0]) if len(timers) == 1 else []
-        if not later or len(later) + len(list_lanes(timers[0], self.view)) <= self.body_height:
+        later_lanes = list_later_lanes(timers[0]) if len(timers) == 1 else []
+        if not later_lanes or len(later_lanes) + len(list_lanes(timers[0], self.view)) <= self.body_height:
             return EMPTY_LINE
-        parts = (line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0)) for lane in later)
+        parts = (line((f"{lane.name} ", "dim"), format_seconds(lane.seconds or 0.0)) for lane in later_lanes)
         return join_parts(parts, self.body_width - 2)
 
     def build_summary(self) -> list[Line]:

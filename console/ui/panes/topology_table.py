@@ -220,8 +220,8 @@ class TopologyTable(Pane):
     def _choose_columns(self) -> tuple[Column, ...]:
         """Return the columns from the settings, in their order, or all."""
         by_key = {c.key: c for c in _STORE_COLUMNS}
-        chosen = tuple(by_key[key] for key in getattr(self.app, "columns", ()) if key in by_key)
-        return chosen or _STORE_COLUMNS
+        chosen_columns = tuple(by_key[key] for key in getattr(self.app, "columns", ()) if key in by_key)
+        return chosen_columns or _STORE_COLUMNS
 
     def _is_shown(self, name: str) -> bool:
         """Return whether a component matches the filter, by its name and state words but not by its numbers."""
@@ -241,7 +241,7 @@ class TopologyTable(Pane):
     def _build_member_row(self, table: Grid, member: Member) -> Line:
         view = self.view
         instance = view.cluster.instances.get(member.name)
-        others = count_healthy_votes(member.name, view.cluster)
+        vote_counts = count_healthy_votes(member.name, view.cluster)
         leader = view.cluster.leader
         follows_other = member.leader is not None and leader is not None and member.leader != leader
         values: dict[str, Cell] = {
@@ -250,7 +250,7 @@ class TopologyTable(Pane):
             **_build_host(instance),
             "docker": self._build_docker_state(instance),
             "probe": self._build_probe(member.name, find_member_probe(view.cluster, member.name)),
-            "others": others,
+            "others": vote_counts,
             "names": (member.leader or "—", "warn" if follows_other else "dim"),
             "term": (format_optional(member.term), "dim" if member.term is None else "t"),
             **self._build_usage(instance),
@@ -325,13 +325,13 @@ class TopologyTable(Pane):
         memory = self._steady((instance.service, "memory"), stats.mem, stats.at, MEMORY_NOISE)
         if stats.cpu_pct is not None:
             cpu = f"{self._steady((instance.service, 'cpu'), stats.cpu_pct, stats.at, CPU_NOISE):.0f}%"
-        throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
-        near = bool(
+        is_throttled = bool(stats.throttled_pct and stats.throttled_pct > 10)
+        is_near_limit = bool(
             stats.mem_limit and stats.mem > NEAR_LIMIT_SHARE * stats.mem_limit
         )  # the kernel may kill a process soon
         return {
-            "cpu": (cpu, "warn" if throttled else "t"),
-            "mem": (format_bytes(memory), "warn" if near else "t"),
+            "cpu": (cpu, "warn" if is_throttled else "t"),
+            "mem": (format_bytes(memory), "warn" if is_near_limit else "t"),
             "flow": (flow, "dim"),
         }
 
@@ -349,13 +349,13 @@ class TopologyTable(Pane):
         instances = self.view.cluster.instances.values()
         parts = list[Line]()
         for host in hosts:
-            here = [c for c in instances if c.host == host]
+            host_instances = [c for c in instances if c.host == host]
             source = self.view.cluster.sources.get(f"docker@{host}")
             if source is not None and not source.ok:
                 state: Span = (f"no engine {format_age(self.view.now - source.since)}", "warn")
             else:
-                running = sum(c.state == "running" for c in here)
-                state = (f"{running}/{len(here)}", "t" if running == len(here) else "bad")
+                running = sum(c.state == "running" for c in host_instances)
+                state = (f"{running}/{len(host_instances)}", "t" if running == len(host_instances) else "bad")
             parts.append(line((f"{host} ", "dim"), state))
         return join_parts([line(("hosts ", "head"), parts[0][0], *parts[0][1:]), *parts[1:]], columns, (" · ", "faint"))
 
@@ -409,21 +409,21 @@ class TopologyTable(Pane):
         if stale_source is None:
             return EMPTY_LINE
         source, seconds = stale_source
-        why = f" {describe_failure(source.error)}" if source.error else ""
-        return line((f"{source.name} stale {format_age(seconds)}", "warn"), (why, "dim"))
+        reason = f" {describe_failure(source.error)}" if source.error else ""
+        return line((f"{source.name} stale {format_age(seconds)}", "warn"), (reason, "dim"))
 
     def build_summary(self) -> list[Line]:
         view = self.view
         cluster = view.cluster
         if not cluster.stores:
             return [line((_describe_wait(view) or "no store has answered yet", "dim"))]
-        up = sum(choose_glyph(view, name)[0] == "●" for name in cluster.stores)
+        up_count = sum(choose_glyph(view, name)[0] == "●" for name in cluster.stores)
         total = len(cluster.stores)
         hurt = sum(cluster.regions.counts.get(kind, 0) for kind in REGION_KINDS)
         stale = self.build_staleness()
         return [
             stale,
-            line((f"{up}/{total} stores up", "ok" if up == total else "bad")),
+            line((f"{up_count}/{total} stores up", "ok" if up_count == total else "bad")),
             line((f"PD leader {cluster.leader}", "t")) if cluster.leader else line(("no PD leader", "bad")),
             line((f"{format_count(hurt)} regions unhealthy", "warn")) if hurt else line(("regions ok", "t")),
         ]

@@ -58,9 +58,9 @@ class AuditList(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
             return [Row(EMPTY_LINE), Row(line((self.problem or "The audit log is empty.", "dim")))]
-        others = [c for c in AUDIT_COLUMNS[:-1] if columns >= MIN_ACTOR_COLUMNS or c.key != "actor"]
-        room = columns - sum(c.width + 2 for c in others) - 2
-        table = fit_grid((*others, Column("text", "DETAILS", max(20, room), 95)), columns)
+        fixed_columns = [c for c in AUDIT_COLUMNS[:-1] if columns >= MIN_ACTOR_COLUMNS or c.key != "actor"]
+        room = columns - sum(c.width + 2 for c in fixed_columns) - 2
+        table = fit_grid((*fixed_columns, Column("text", "DETAILS", max(20, room), 95)), columns)
         rows = filter_rows((Row(table.build_row(_build_cells(e)), str(e.seq)) for e in self.entries), self.filter_text)
         return [Row(table.build_header()), *rows] if rows else [Row(line(("no row matches the filter", "dim")))]
 
@@ -110,10 +110,10 @@ class AuditScreen(LoadedScreen):
 
     async def _verify_chain(self) -> None:
         session = self.console.session
-        shown = self.query_one(AuditList)
+        listing = self.query_one(AuditList)
         if session is not None:
-            shown.chain_message, shown.chain_intact = await session.lookups.audit.verify_chain()
-            shown.rebuild()
+            listing.chain_message, listing.chain_intact = await session.lookups.audit.verify_chain()
+            listing.rebuild()
 
     async def _load_data(self) -> None:
         session = self.console.session
@@ -129,11 +129,11 @@ class AuditScreen(LoadedScreen):
         self.query_one(AuditRowText).show_row("", ())
 
     def _show_entries(self, entries: tuple[AuditEntry, ...], problem: str = "") -> None:
-        shown = self.query_one(AuditList)
-        if (entries, problem) != (shown.entries, shown.problem):
-            shown.entries = entries
-            shown.problem = problem
-            shown.rebuild()
+        listing = self.query_one(AuditList)
+        if (entries, problem) != (listing.entries, listing.problem):
+            listing.entries = entries
+            listing.problem = problem
+            listing.rebuild()
 
     @on(Listing.Moved)
     def _load_row(self) -> None:

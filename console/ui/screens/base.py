@@ -199,16 +199,16 @@ class ConsoleScreen(Screen[None], ErrorBoundary, inherit_bindings=False):
 
     def footer_keys(self) -> list[tuple[Key, bool]]:
         """Return the keys for the footer, each once, and whether they work. An open dialog leaves only global keys."""
-        shown: dict[str, tuple[Key, bool]] = {}
+        shown_keys: dict[str, tuple[Key, bool]] = {}
         places = self.list_places() if self.overlay is None else (Where.APP,)
         for where in places:
             for plain in list_keys(where):
                 key = apply_keymap(plain, self.console.keymap)
                 off = key.fault and self.view.playback is not None  # hidden, not struck through: a record has no faults
                 works = self.check_action(key.action.partition("(")[0], ()) is not False
-                if key.show and key.keys and works and not off and key.first_key not in shown:
-                    shown[key.first_key] = (key, self.console.is_key_enabled(key))
-        return list(shown.values())
+                if key.show and key.keys and works and not off and key.first_key not in shown_keys:
+                    shown_keys[key.first_key] = (key, self.console.is_key_enabled(key))
+        return list(shown_keys.values())
 
     def show_view(self, view: View, quiet: int = 0) -> None:
         """Show this view.

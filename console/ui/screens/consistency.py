@@ -63,8 +63,8 @@ def _draw_faults(view: View, began: float, end: float, cell_s: float) -> Line:
             depth = depth + 1
         elif depth and not (depth := depth - 1) and t > began:
             first, last = (int((max(at, began) - began) / cell_s) for at in (since, t))
-            inside = (i for i in view.injections if i.called is not None and since <= i.called <= t)
-            names = ", ".join(f"{i.kind} on {i.component}" for i in inside) or "fault"
+            injections = (i for i in view.injections if i.called is not None and since <= i.called <= t)
+            names = ", ".join(f"{i.kind} on {i.component}" for i in injections) or "fault"
             row = (
                 *pad(row, first),
                 *pad(line((clip(f" {names}", last - first + 1), "chip-act")), last - first + 1, "chip-act"),
@@ -93,18 +93,18 @@ def _describe_operation(op: Operation) -> str:
     if op.function == "cas" and not op.found and isinstance(value, list | tuple):
         value = " → ".join("nothing" if part is None else str(part) for part in value)
     if isinstance(value, list | tuple):
-        shown = f"{len(value)} elements"
+        value_text = f"{len(value)} elements"
     elif value is None:
-        shown = "nothing"
+        value_text = "nothing"
     else:
-        shown = value
+        value_text = value
     outcome = {
         OperationOutcome.DONE: "",
         OperationOutcome.NOT_DONE: ", not done",
         OperationOutcome.UNKNOWN: ", unknown",
     }[op.outcome]
-    what = f"{op.function} found {shown}" if op.found else f"{op.function} {shown}"
-    return f"{what}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f} s"
+    description = f"{op.function} found {value_text}" if op.found else f"{op.function} {value_text}"
+    return f"{description}{f' at {op.node}' if op.node else ''}{outcome}, {op.began:.3f} to {op.ended:.3f} s"
 
 
 class Lanes(Listing):

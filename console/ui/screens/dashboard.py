@@ -142,10 +142,12 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         return self.topology.cursor
 
     def list_places(self) -> tuple[Where, ...]:
-        own = {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}.get(self.open_pane) if not self.folded else None
+        pane_scope = (
+            {0: Where.TOPOLOGY, 2: Where.FAULTS, 4: Where.DIAGNOSIS}.get(self.open_pane) if not self.folded else None
+        )
         places = list(self.list_playing_places())
-        if own is not None:
-            places.append(own)
+        if pane_scope is not None:
+            places.append(pane_scope)
         if self.console.failure:
             places.append(Where.FAILED)
         return (*places, Where.DASHBOARD, Where.SCREEN, Where.LIST)
@@ -155,8 +157,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
 
         In a drill the key for the next chapter buys a hint, and says so.
         """
-        needed = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
-        keys = [(key, works) for key, works in super().footer_keys() if needed.get(key.id, True)]
+        needs_by_action = dict(zip(("undo", "evidence", "card"), _list_what_keys_need(self.view), strict=True))
+        keys = [(key, works) for key, works in super().footer_keys() if needs_by_action.get(key.id, True)]
         if self.view.drill is None or self.overlay is not None:
             return keys
         hint = next(key.label for key in list_keys(Where.DRILL) if key.action == "next")
@@ -248,8 +250,8 @@ class Dashboard(PlayableScreen, inherit_bindings=False):
         active = self.view.active
         if not active:
             self.console.show_notice("nothing is injected", "info")
-        elif len(shown := list_shown_injections(self.view)) == 1:
-            self.post_message(RevertRequested(shown[0][0].id))
+        elif len(shown_injections := list_shown_injections(self.view)) == 1:
+            self.post_message(RevertRequested(shown_injections[0][0].id))
         elif self.pane is self.faults and not self.folded:
             self.post_message(RevertRequested(self.faults.injection))
         else:

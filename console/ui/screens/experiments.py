@@ -119,17 +119,21 @@ class ExperimentList(Listing):
         return line(("Experiments", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        shown = f"{self.shown_count} of " if self.filter_text else ""
-        return line((f"{shown}{pluralize(len(self.entries), 'experiment')}", "dim"))
+        count_text = f"{self.shown_count} of " if self.filter_text else ""
+        return line((f"{count_text}{pluralize(len(self.entries), 'experiment')}", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
             return [Row(EMPTY_LINE), Row(line(("No experiment can be run here.", "dim")))]
         table = fit_grid(EXPERIMENT_COLUMNS, columns, grows="title")
         rows = (Row(table.build_row(_build_cells(e, self.view.experiment)), e.name) for e in self.entries)
-        passing = filter_rows(rows, self.filter_text)
-        self.shown_count = len(passing)
-        return [Row(table.build_header()), *passing] if passing else [Row(line(("no row matches the filter", "dim")))]
+        passing_rows = filter_rows(rows, self.filter_text)
+        self.shown_count = len(passing_rows)
+        return (
+            [Row(table.build_header()), *passing_rows]
+            if passing_rows
+            else [Row(line(("no row matches the filter", "dim")))]
+        )
 
 
 class ExperimentsScreen(ConsoleScreen):
@@ -159,8 +163,8 @@ class ExperimentsScreen(ConsoleScreen):
     def _open_present_run(self) -> None:
         """Open the run that is in progress, or whose rollback waits for a confirmation."""
         run = self.console.view.experiment
-        listed = self.query_one(ExperimentList)
-        if run is not None and listed.select_row(run.name) and (run.running or run.awaits_confirmation):
+        listing = self.query_one(ExperimentList)
+        if run is not None and listing.select_row(run.name) and (run.running or run.awaits_confirmation):
             self._open_run()
 
     def _open_run(self) -> None:
@@ -182,9 +186,9 @@ class ExperimentsScreen(ConsoleScreen):
     def _show_selected(self) -> None:
         if self.is_mounted and self.query(ExperimentList):
             entry = self._find_selected()
-            asked = entry is not None and entry.name == self._confirming
+            is_confirming = entry is not None and entry.name == self._confirming
             progress = self.query_one(RunProgress)
-            progress.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=asked)
+            progress.show_experiment(entry, self.view.experiment, self.view.now, needs_confirmation=is_confirming)
 
     def _cancel_confirmation(self) -> None:
         """Cancel the request for confirmation, because `enter` has another meaning after this."""

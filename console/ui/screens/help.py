@@ -56,11 +56,11 @@ class HelpList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         order = [Where.APP, *(w for w in self.key_places if w is not Where.OVER)]
-        rest = [w for w in (Where.LIST, Where.DIALOG, Where.REPLAY, Where.DEMO) if w not in order]
+        other_scopes = [w for w in (Where.LIST, Where.DIALOG, Where.REPLAY, Where.DEMO) if w not in order]
         half = columns if columns < MIN_TWO_COLUMN_WIDTH else (columns - 4) // 2
         blocks = [build_section(w.value, _list_key_help(w, self.keymap), half) for w in order]
         blocks.append(build_section("Command line", _list_command_help(half), half))
-        blocks += [build_section(w.value, _list_key_help(w, self.keymap), half) for w in rest]
+        blocks += [build_section(w.value, _list_key_help(w, self.keymap), half) for w in other_scopes]
         if columns < MIN_TWO_COLUMN_WIDTH:
             return [Row(r) for block in blocks for r in block]
         return [Row(r) for r in arrange_in_columns(blocks, half)]
@@ -69,14 +69,14 @@ class HelpList(Listing):
 def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
     """Arrange blocks in two columns of about the same height, in order."""
     total = sum(len(b) for b in blocks)
-    left: list[Line] = []
-    while blocks and len(left) + len(blocks[0]) // 2 < (total + 1) // 2:
-        left += blocks.pop(0)
+    left_column: list[Line] = []
+    while blocks and len(left_column) + len(blocks[0]) // 2 < (total + 1) // 2:
+        left_column += blocks.pop(0)
     right = [row for block in blocks for row in block]
-    rows = max(len(left), len(right))
-    left += [EMPTY_LINE] * (rows - len(left))
+    rows = max(len(left_column), len(right))
+    left_column += [EMPTY_LINE] * (rows - len(left_column))
     right += [EMPTY_LINE] * (rows - len(right))
-    return [line(*pad(a, half), "    ", *b) if measure_width(b) else a for a, b in zip(left, right, strict=True)]
+    return [line(*pad(a, half), "    ", *b) if measure_width(b) else a for a, b in zip(left_column, right, strict=True)]
 
 
 class HelpScreen(ConsoleScreen):

@@ -131,13 +131,13 @@ class Findings(Listing):
         self.rebuild()
 
     def build_heading(self) -> Line:
-        shown = self.incidents
+        shown_incidents = self.incidents
         ticket = self.ticket
-        if not shown and ticket is not None:
+        if not shown_incidents and ticket is not None:
             return line((f"Ticket {ticket.id} {ticket.component}", "title"))
-        if len(shown) == 1:
-            name = f" {shown[0].id} {shown[0].component}"
-        elif shown:
+        if len(shown_incidents) == 1:
+            name = f" {shown_incidents[0].id} {shown_incidents[0].component}"
+        elif shown_incidents:
             name = " of withdrawn incidents"
         else:
             name = ""
@@ -146,9 +146,11 @@ class Findings(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.incidents and self.ticket is None:
             return [Row(EMPTY_LINE), Row(line(("The findings of the selected incident appear here.", "dim")))]
-        ordered = sorted((f for i in self.incidents for f in i.findings), key=lambda f: f.seen)
+        ordered_findings = sorted((f for i in self.incidents for f in i.findings), key=lambda f: f.seen)
         rows = [
-            Row(r) for f in ordered for r in _build_finding(f, name_vantage(f.vantage.value, self._cluster), columns)
+            Row(r)
+            for f in ordered_findings
+            for r in _build_finding(f, name_vantage(f.vantage.value, self._cluster), columns)
         ]
         if self.ticket is None:
             return rows
@@ -216,7 +218,7 @@ def build_incident_cells(
 ) -> dict[str, Cell]:
     """Return the cells of one incident; those of the vantage points are the seconds from its onset to detection."""
     is_open = incident.ended is None
-    seen = incident.find_detection_times()
+    detection_times = incident.find_detection_times()
     values: dict[str, Cell] = {
         "state": ("● open" if is_open else "○ ended", "bad" if is_open else "dim"),
         "id": (incident.id, "t"),
@@ -228,7 +230,7 @@ def build_incident_cells(
         "findings": (str(len(incident.findings)), "dim"),
     }
     for vantage in Vantage:
-        t = seen.get(vantage.value)
+        t = detection_times.get(vantage.value)
         values[vantage.value] = ("—", "dim") if t is None else (format_seconds(t - incident.began), "t")
     return values
 
@@ -286,8 +288,8 @@ class IncidentList(Listing):
     def build_status(self) -> Line:
         real = [i for i in self.view.incidents if not i.flicker]
         open_count = sum(i.ended is None for i in real)
-        kept = f", {pluralize(len(self.tickets), 'ticket')}" if self.tickets else ""
-        return line((f"{pluralize(len(real), 'incident')}, {open_count} open{kept}", "dim"))
+        ticket_text = f", {pluralize(len(self.tickets), 'ticket')}" if self.tickets else ""
+        return line((f"{pluralize(len(real), 'incident')}, {open_count} open{ticket_text}", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
         rows = [*self._build_incident_rows(columns), *self._build_ticket_rows(columns)]
@@ -301,14 +303,14 @@ class IncidentList(Listing):
             return [Row(line(("No incidents.", "dim")))]
         table = fit_grid(_list_columns(self.view.cluster), columns)
         diagnoses = self.view.verdicts
-        shown = [
+        shown_rows = [
             Row(table.build_row(build_incident_cells(i, diagnoses.get(i.id), self.find_ticket(i.id))), i.id)
             for i in newest_first
             if not i.flicker
         ]
         if flickers := [i for i in newest_first if i.flicker]:
-            shown.append(Row(table.build_row(build_flicker_cells(flickers)), FLICKER_KEY))
-        return [Row(table.build_header()), *filter_rows(shown, self.filter_text)]
+            shown_rows.append(Row(table.build_row(build_flicker_cells(flickers)), FLICKER_KEY))
+        return [Row(table.build_header()), *filter_rows(shown_rows, self.filter_text)]
 
     def _build_ticket_rows(self, columns: int) -> list[Row]:
         if self.problem:
@@ -316,12 +318,12 @@ class IncidentList(Listing):
         if not self.earlier_tickets:
             return []
         table = fit_grid(TICKET_COLUMNS, columns)
-        shown = [Row(table.build_row(build_ticket_cells(t)), t.id) for t in self.earlier_tickets]
+        shown_rows = [Row(table.build_row(build_ticket_cells(t)), t.id) for t in self.earlier_tickets]
         return [
             Row(EMPTY_LINE),
             Row(line(("Earlier tickets of this cluster", "strong"))),
             Row(table.build_header()),
-            *filter_rows(shown, self.filter_text),
+            *filter_rows(shown_rows, self.filter_text),
         ]
 
     def action_acknowledge(self) -> None:
@@ -385,14 +387,16 @@ class IncidentsScreen(LoadedScreen):
         self._show_tickets((), problem)
 
     def _show_tickets(self, tickets: tuple[Ticket, ...], problem: str = "") -> None:
-        shown = self.query_one(IncidentList)
-        shown.tickets_loaded = True
-        if (tickets, problem) != (shown.tickets, shown.problem):
-            shown.tickets = tickets
-            shown.problem = problem
-            shown.rebuild()
-        wanted = shown.find_ticket(self.initial_row)
-        if wanted is not None and (shown.select_row(wanted.incident) or shown.select_row(wanted.id)):
+        listing = self.query_one(IncidentList)
+        listing.tickets_loaded = True
+        if (tickets, problem) != (listing.tickets, listing.problem):
+            listing.tickets = tickets
+            listing.problem = problem
+            listing.rebuild()
+        wanted_ticket = listing.find_ticket(self.initial_row)
+        if wanted_ticket is not None and (
+            listing.select_row(wanted_ticket.incident) or listing.select_row(wanted_ticket.id)
+        ):
             self.initial_row = ""
         self._show_selected()
 
@@ -408,10 +412,10 @@ class IncidentsScreen(LoadedScreen):
     def _show_selected(self) -> None:
         if not self.is_mounted or not self.query(IncidentList):
             return
-        shown = self.query_one(IncidentList)
-        key = shown.cursor
+        listing = self.query_one(IncidentList)
+        key = listing.cursor
         of = (i for i in self.view.incidents if (i.flicker if key == FLICKER_KEY else i.id == key))
-        self.query_one(Findings).show_incidents(tuple(of), shown.find_ticket(key), self.view.cluster)
+        self.query_one(Findings).show_incidents(tuple(of), listing.find_ticket(key), self.view.cluster)
 
     @on(TicketsChanged)
     def _reload_tickets(self) -> None:
@@ -431,10 +435,10 @@ class IncidentsScreen(LoadedScreen):
 
     async def _act_on_ticket(self, message: IncidentList.ActRequested) -> None:
         """Open the input line for a note, or pass the request to the app; a row without a ticket gets a message."""
-        shown = self.query_one(IncidentList)
-        ticket = shown.find_ticket(shown.cursor)
+        listing = self.query_one(IncidentList)
+        ticket = listing.find_ticket(listing.cursor)
         if ticket is None:
-            self.console.show_notice(shown.problem or NO_TICKET, "warn")
+            self.console.show_notice(listing.problem or NO_TICKET, "warn")
         elif message.act is TicketAct.NOTE:
             await self.open_overlay(NotePrompt(ticket.id))
         else:

@@ -58,8 +58,12 @@ class KpiList(Listing):
         )
 
     def build_status(self) -> Line:
-        missed = sum(k.result is KpiResult.FAIL for k in self.kpis)
-        return line((f"{pluralize(missed, 'target')} missed", "bad")) if missed else line(("no target missed", "dim"))
+        missed_count = sum(k.result is KpiResult.FAIL for k in self.kpis)
+        return (
+            line((f"{pluralize(missed_count, 'target')} missed", "bad"))
+            if missed_count
+            else line(("no target missed", "dim"))
+        )
 
     def build_footer(self) -> Line:
         return line(
@@ -90,23 +94,23 @@ class KpisScreen(LoadedScreen):
 
     def action_window(self, step: int) -> None:
         """Choose a longer or a shorter period."""
-        shown = self.query_one(KpiList)
-        index = max(0, min(len(WINDOW_DAYS) - 1, WINDOW_DAYS.index(shown.days) + step))
-        shown.days = WINDOW_DAYS[index]
-        shown.rebuild()
+        listing = self.query_one(KpiList)
+        index = max(0, min(len(WINDOW_DAYS) - 1, WINDOW_DAYS.index(listing.days) + step))
+        listing.days = WINDOW_DAYS[index]
+        listing.rebuild()
         self.start_loading()
 
     async def _load_data(self) -> None:
         session = self.console.session
         if session is None:
             raise UnavailableError("Not connected yet.")
-        shown = self.query_one(KpiList)
-        shown.kpis = await session.lookups.figures.list_kpis(shown.days)
-        shown.problem = "Nothing was measured yet."
-        shown.rebuild()
+        listing = self.query_one(KpiList)
+        listing.kpis = await session.lookups.figures.list_kpis(listing.days)
+        listing.problem = "Nothing was measured yet."
+        listing.rebuild()
 
     def _show_problem(self, problem: str) -> None:
-        shown = self.query_one(KpiList)
-        shown.kpis = ()
-        shown.problem = problem
-        shown.rebuild()
+        listing = self.query_one(KpiList)
+        listing.kpis = ()
+        listing.problem = problem
+        listing.rebuild()

@@ -96,9 +96,9 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
 
     def action_undo(self) -> None:
         """Revert the only fault. Of several, the operator chooses one on the dashboard."""
-        if len(shown := list_shown_injections(self.view)) == 1:
-            self.post_message(RevertRequested(shown[0][0].id))
-        elif shown:
+        if len(shown_injections := list_shown_injections(self.view)) == 1:
+            self.post_message(RevertRequested(shown_injections[0][0].id))
+        elif shown_injections:
             self.close()
             self.console.show_notice("several faults are live: x goes to their list", "info")
         else:

@@ -49,8 +49,8 @@ def build_comparison(comparison: Comparison, columns: int) -> list[Line]:
 
 def _draw_plots(comparison: Comparison, columns: int) -> list[Line]:
     """Return one row for each run. The blocks are shares of the highest value of both; a dot is a missing value."""
-    measured = [v for series in comparison.series for v in series if v is not None]
-    top = max(measured, default=0.0)
+    measured_values = [v for series in comparison.series for v in series if v is not None]
+    top = max(measured_values, default=0.0)
     room = max(10, columns - 9)
     rows = [line((f"throughput; a full block is {format_count(top)} ops/s", "dim"))]
     for name, series in (("first", comparison.series[0]), ("second", comparison.series[1])):
@@ -144,8 +144,8 @@ class ReportList(Listing):
         return line(("Reports", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        shown = f"{self.shown_count} of " if self.filter_text else ""
-        return line((f"{shown}{pluralize(len(self.entries), 'run')}", "dim"))
+        count_text = f"{self.shown_count} of " if self.filter_text else ""
+        return line((f"{count_text}{pluralize(len(self.entries), 'run')}", "dim"))
 
     def build_footer(self) -> Line:
         if len(self.marked) != 1:
@@ -158,9 +158,13 @@ class ReportList(Listing):
             return [Row(EMPTY_LINE), Row(line((sentence, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
         rows = (Row(table.build_row(_build_cells(e, e.id in self.marked)), e.id) for e in self.entries)
-        passing = filter_rows(rows, self.filter_text)
-        self.shown_count = len(passing)
-        return [Row(table.build_header()), *passing] if passing else [Row(line(("no row matches the filter", "dim")))]
+        passing_rows = filter_rows(rows, self.filter_text)
+        self.shown_count = len(passing_rows)
+        return (
+            [Row(table.build_header()), *passing_rows]
+            if passing_rows
+            else [Row(line(("no row matches the filter", "dim")))]
+        )
 
     def action_mark(self) -> None:
         self.post_message(self.MarkRequested(self.cursor))
@@ -214,38 +218,40 @@ class ReportsScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
-        shown = self.query_one(ReportList)
+        listing = self.query_one(ReportList)
         reading = self.query_one(ReportText)
         if session is None:
-            shown.problem = "Not connected: the reports are read once there is a session."
-            shown.rebuild()
+            listing.problem = "Not connected: the reports are read once there is a session."
+            listing.rebuild()
             return
         reports = session.lookups.reports
         self._show_entries(await reports.list_runs())
-        if self.initial_row and shown.select_row(self.initial_row):
+        if self.initial_row and listing.select_row(self.initial_row):
             self.initial_row = ""
-        subject = " and ".join(shown.marked)
-        if len(shown.marked) == 2:
+        subject = " and ".join(listing.marked)
+        if len(listing.marked) == 2:
             if reading.comparison is not None and reading.subject == subject:
                 return  # finished runs never change
             try:
-                reading.show_report(subject, (), await reports.compare(*shown.marked))
+                reading.show_report(subject, (), await reports.compare(*listing.marked))
             except UnavailableError as error:
                 reading.show_report(subject, (str(error),), None)
         else:
-            reading.show_report(shown.cursor, await reports.read_report(shown.cursor) if shown.cursor else (), None)
+            reading.show_report(
+                listing.cursor, await reports.read_report(listing.cursor) if listing.cursor else (), None
+            )
 
     def _show_problem(self, problem: str) -> None:
         self._show_entries((), problem)
         self.query_one(ReportText).show_report("", (), None)
 
     def _show_entries(self, entries: tuple[ReportEntry, ...], problem: str = "") -> None:
-        shown = self.query_one(ReportList)
-        if (entries, problem) != (shown.entries, shown.problem) or not entries:
-            shown.entries = entries
-            shown.problem = problem
-            shown.styles.height = max(5, min(len(entries) + 3, self.app.size.height * 2 // 5))
-            shown.rebuild()
+        listing = self.query_one(ReportList)
+        if (entries, problem) != (listing.entries, listing.problem) or not entries:
+            listing.entries = entries
+            listing.problem = problem
+            listing.styles.height = max(5, min(len(entries) + 3, self.app.size.height * 2 // 5))
+            listing.rebuild()
 
     @on(Listing.Moved)
     def _load_selected(self) -> None:
@@ -260,22 +266,22 @@ class ReportsScreen(LoadedScreen):
     def _toggle_mark(self, message: ReportList.MarkRequested) -> None:
         """Mark a run, or remove its mark. At most two are marked: a third replaces the older one."""
         message.stop()
-        shown = self.query_one(ReportList)
+        listing = self.query_one(ReportList)
         run = message.text
         if run:
-            others = tuple(m for m in shown.marked if m != run)
-            shown.marked = others if run in shown.marked else (*others[-1:], run)
-            shown.rebuild()
+            other_runs = tuple(m for m in listing.marked if m != run)
+            listing.marked = other_runs if run in listing.marked else (*other_runs[-1:], run)
+            listing.rebuild()
             self.start_loading()
 
     def go_back(self) -> None:
         """Go back from the text to the list, from a comparison to the report, then as on every screen."""
-        shown = self.query_one(ReportList)
+        listing = self.query_one(ReportList)
         if self.query_one(ReportText).has_focus:
-            shown.focus()
-        elif shown.marked:
-            shown.marked = ()
-            shown.rebuild()
+            listing.focus()
+        elif listing.marked:
+            listing.marked = ()
+            listing.rebuild()
             self.start_loading()
         else:
             super().go_back()

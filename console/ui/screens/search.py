@@ -63,8 +63,8 @@ class FoundList(Listing):
     def build_rows(self, columns: int) -> list[Row]:
         if not self.found:
             return [Row(EMPTY_LINE), Row(line((self.message, "dim")))]
-        used = sum(c.width for c in RESULT_COLUMNS[:-1]) + 2 * len(RESULT_COLUMNS)
-        wide = Column("text", "TEXT", max(20, columns - used), 95)
+        used_columns = sum(c.width for c in RESULT_COLUMNS[:-1]) + 2 * len(RESULT_COLUMNS)
+        wide = Column("text", "TEXT", max(20, columns - used_columns), 95)
         table = fit_grid((*RESULT_COLUMNS[:-1], wide), columns)
         return [
             Row(table.build_header()),
@@ -124,23 +124,23 @@ class SearchScreen(ConsoleScreen):
 
     async def _run_search(self) -> None:
         session = self.console.session
-        shown = self.query_one(FoundList)
+        listing = self.query_one(FoundList)
         try:
             if session is None:
                 raise UnavailableError("not connected yet")
-            shown.found = await session.lookups.search.find(self.question, logs=True)
-            shown.message = "No results for these words."
+            listing.found = await session.lookups.search.find(self.question, logs=True)
+            listing.message = "No results for these words."
         except UnavailableError as error:
-            shown.found = ()
-            shown.message = str(error)
-        shown.rebuild()
+            listing.found = ()
+            listing.message = str(error)
+        listing.rebuild()
         await self._show_selected()
 
     async def _show_selected(self) -> None:
         session = self.console.session
-        found = self.query_one(FoundList).selected
-        lines = await session.lookups.search.read_result(found) if session is not None and found is not None else ()
-        self.query_one(FoundText).show_result(found, lines)
+        result = self.query_one(FoundList).selected
+        lines = await session.lookups.search.read_result(result) if session is not None and result is not None else ()
+        self.query_one(FoundText).show_result(result, lines)
 
     @on(Listing.Moved)
     def _handle_move(self) -> None:
@@ -149,11 +149,11 @@ class SearchScreen(ConsoleScreen):
     @on(Listing.Chosen)
     def _open_chosen(self) -> None:
         """Open the screen to which the result belongs, or move the focus to its text."""
-        found = self.query_one(FoundList).selected
-        if found is not None and found.where in _SCREEN_BY_SOURCE:
-            self.console.show_screen(_SCREEN_BY_SOURCE[found.where], found.name)
-        elif found is not None and found.where is FoundIn.LOG:
-            self.console.show_details(found.name)
+        result = self.query_one(FoundList).selected
+        if result is not None and result.where in _SCREEN_BY_SOURCE:
+            self.console.show_screen(_SCREEN_BY_SOURCE[result.where], result.name)
+        elif result is not None and result.where is FoundIn.LOG:
+            self.console.show_details(result.name)
         else:
             self.query_one(FoundText).focus()
 

@@ -58,9 +58,11 @@ class ServiceList(Listing):
         return line(("Services", "title-focus"), (f" /{self.filter_text}" if self.filter_text else "", "accent"))
 
     def build_status(self) -> Line:
-        down = sum(s.standing is ServiceState.DOWN for s in self.services)
-        up = sum(s.standing is ServiceState.UP for s in self.services)
-        return line((f"{up} up", "dim"), (f", {pluralize(down, 'service')} down" if down else "", "bad"))
+        down_count = sum(s.standing is ServiceState.DOWN for s in self.services)
+        up_count = sum(s.standing is ServiceState.UP for s in self.services)
+        return line(
+            (f"{up_count} up", "dim"), (f", {pluralize(down_count, 'service')} down" if down_count else "", "bad")
+        )
 
     def build_footer(self) -> Line:
         has_absent = any(s.standing is ServiceState.ABSENT for s in self.services)
@@ -92,8 +94,8 @@ class ServicesScreen(LoadedScreen):
 
     async def _load_data(self) -> None:
         session = self.console.session
-        shown = self.query_one(ServiceList)
+        listing = self.query_one(ServiceList)
         if session is not None:
-            shown.services = await session.lookups.check_services()
-            shown.awaiting_answer = False
-            shown.rebuild()
+            listing.services = await session.lookups.check_services()
+            listing.awaiting_answer = False
+            listing.rebuild()

@@ -40,8 +40,8 @@ class EventList(LogListing):
         return [LogEntry(*whole[-1], head=whole[:-1]) for whole in lines]
 
     def describe_empty(self, columns: int) -> list[Line]:  # noqa: ARG002  (one short line)
-        nothing = "no event matches the filter" if self.filter_text else "events appear here as they happen"
-        return [line((nothing, "dim"))]
+        empty_text = "no event matches the filter" if self.filter_text else "events appear here as they happen"
+        return [line((empty_text, "dim"))]
 
 
 class TimelineScreen(ConsoleScreen):

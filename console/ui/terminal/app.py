@@ -115,7 +115,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         self._changed_rows.setdefault(widget, set()).update(rows)
 
     def _draw_changed_rows(self) -> None:
-        changed = self._changed_rows
+        changed_rows = self._changed_rows
         self._changed_rows = {}
         if self._exit or not self._screen_stack:
             return
@@ -123,7 +123,7 @@ class TerminalApp(App[int], inherit_bindings=False):
         pieces = list[Piece]()
         is_frame_due = self._batch_count or screen._layout_required or screen._repaint_required or screen._dirty_widgets
         can_write = not is_frame_due and self._is_link_free()
-        for widget, rows in changed.items():
+        for widget, rows in changed_rows.items():
             corner = _find_uncovered_corner(screen, widget) if can_write else None
             if corner is None or not all(map(widget.outer_size.region.contains_region, rows)):
                 widget.refresh(*rows)
@@ -134,9 +134,9 @@ class TerminalApp(App[int], inherit_bindings=False):
 
     def _is_link_free(self) -> bool:
         """Return whether the terminal takes another frame. A queue of frames would stop the event loop."""
-        owed = self._link.redraw_due
+        is_redraw_due = self._link.redraw_due
         free = self._link.is_free(getattr(self._driver, "waiting", 0), time.monotonic())
-        if not free and not owed:
+        if not free and not is_redraw_due:
             self.set_timer(RETRY_DELAY_S, self._draw_skipped)
         return free
 

@@ -97,9 +97,9 @@ class Keystrokes:
         """Handle a moment without input: return the unfinished sequence, or the paste once its end is overdue."""
         self._silent_looks += 1
         if self._paste is None:
-            unfinished = self._unfinished
+            unfinished_sequence = self._unfinished
             self._unfinished = ""
-            return unfinished
+            return unfinished_sequence
         return self._finish_paste(self._paste) if self._silent_looks >= MAX_SILENT_LOOKS else ""
 
     def _handle_kill_sequence(self, match: re.Match[bytes]) -> bytes:
@@ -111,15 +111,15 @@ class Keystrokes:
 
     def _split_typed(self, text: str) -> tuple[str, str]:
         """Split the text where a paste begins. A sequence without its end is kept for the next read."""
-        typed, paste_start, rest = text.partition(PASTE_START)
+        typed_text, paste_start, rest = text.partition(PASTE_START)
         if paste_start:
             self._paste = []
             self._paste_room = MAX_PASTED
             self._silent_looks = 0
-        elif unfinished := _UNFINISHED_SEQUENCE.search(typed, max(0, len(typed) - 50)):
-            typed = typed[: unfinished.start()]
-            self._unfinished = unfinished[0]
-        return typed, rest
+        elif unfinished_match := _UNFINISHED_SEQUENCE.search(typed_text, max(0, len(typed_text) - 50)):
+            typed_text = typed_text[: unfinished_match.start()]
+            self._unfinished = unfinished_match[0]
+        return typed_text, rest
 
     def _split_pasted(self, paste: list[str], text: str) -> tuple[str, str]:
         """Add text to a paste without control characters. Returns the paste if it is complete, and the rest."""
@@ -129,9 +129,9 @@ class Keystrokes:
             whole_length = len(body) - partial_end
             self._unfinished = body[whole_length:]
             body = body[:whole_length]
-        accepted = _UNSAFE_IN_PASTE.sub("", body)[: self._paste_room]
-        self._paste_room -= len(accepted)
-        paste.append(accepted)
+        accepted_text = _UNSAFE_IN_PASTE.sub("", body)[: self._paste_room]
+        self._paste_room -= len(accepted_text)
+        paste.append(accepted_text)
         return (self._finish_paste(paste) if paste_end else ""), rest
 
     def _finish_paste(self, paste: list[str]) -> str:
@@ -191,10 +191,10 @@ class KeyQueue:
 
 async def _wait_for_queue(receiver: MessagePump) -> None:
     """Wait until a receiver has handled the messages that it has now, or is removed."""
-    handled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    handled_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     task = receiver._task
-    if task is not None and receiver.call_later(handled.set_result, None):
-        await asyncio.wait((handled, task), return_when=asyncio.FIRST_COMPLETED)
+    if task is not None and receiver.call_later(handled_future.set_result, None):
+        await asyncio.wait((handled_future, task), return_when=asyncio.FIRST_COMPLETED)
 
 
 class KillSwitchApp(Protocol):
@@ -272,15 +272,15 @@ class TerminalDriver(LinuxDriver):
 
         Another thread parses the input; it may lag behind, and input that exceeds its queue is dropped.
         """
-        sent: Queue[str | None] = Queue(MAX_CHUNKS)
-        parsing = Thread(target=self._parse_input, args=(sent,), name="keys", daemon=True)
-        parsing.start()
+        input_queue: Queue[str | None] = Queue(MAX_CHUNKS)
+        parser_thread = Thread(target=self._parse_input, args=(input_queue,), name="keys", daemon=True)
+        parser_thread.start()
         try:
-            self._read_terminal(Keystrokes(cast(KillSwitchApp, self._app).pull_kill_switch), sent)
+            self._read_terminal(Keystrokes(cast(KillSwitchApp, self._app).pull_kill_switch), input_queue)
         finally:
             with suppress(Full):
-                sent.put(None, timeout=1.0)
-            parsing.join(timeout=1.0)
+                input_queue.put(None, timeout=1.0)
+            parser_thread.join(timeout=1.0)
 
     def _read_terminal(self, keys: Keystrokes, sent: Queue[str | None]) -> None:
         with selectors.SelectSelector() as selector:
@@ -352,8 +352,8 @@ class TerminalDriver(LinuxDriver):
             super().send_message(message)
         elif self._app.message_queue_size < MAX_WAITING_EVENTS and self._event_slots.acquire(blocking=False):
             post = self._app._post_message if isinstance(message, events.MouseEvent) else self._keys.deliver
-            sending = asyncio.run_coroutine_threadsafe(post(message), loop=self._loop)
-            sending.add_done_callback(lambda _: self._event_slots.release())
+            future = asyncio.run_coroutine_threadsafe(post(message), loop=self._loop)
+            future.add_done_callback(lambda _: self._event_slots.release())
 
     def _get_terminal_size(self) -> tuple[int, int]:
         width, height = super()._get_terminal_size()

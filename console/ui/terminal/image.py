@@ -76,9 +76,9 @@ class TerminalImage:
                 continue
             if not _can_draw(self._pen, pen):
                 present = self._pen or PLAIN_PEN
-                wanted = pen if pen.foreground else pen._replace(foreground=present.foreground)
-                yield _build_pen_change(self._pen, wanted)
-                self._pen = wanted
+                wanted_pen = pen if pen.foreground else pen._replace(foreground=present.foreground)
+                yield _build_pen_change(self._pen, wanted_pen)
+                self._pen = wanted_pen
             yield text
 
 

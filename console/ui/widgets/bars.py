@@ -37,13 +37,13 @@ def compose_footer(keys: Sequence[tuple[Key, bool]], columns: int) -> Line:
     """Return the keys with the highest weights that fit, in the order of the table; disabled keys are struck
     through."""
     cost = {id(k): count_cells(k.first_key) + count_cells(k.label) + 4 for k, _ in keys}
-    kept = sorted(keys, key=lambda k: -k[0].show)
-    while kept and sum(cost[id(k)] for k, _ in kept) > columns:
-        kept.pop()
-    chosen = {id(k) for k, _ in kept}
+    kept_keys = sorted(keys, key=lambda k: -k[0].show)
+    while kept_keys and sum(cost[id(k)] for k, _ in kept_keys) > columns:
+        kept_keys.pop()
+    chosen_ids = {id(k) for k, _ in kept_keys}
     row: Line = ()
     for key, enabled in keys:
-        if id(key) in chosen:
+        if id(key) in chosen_ids:
             style = ("key", "dim") if enabled else ("key-off", "faint")
             row = line(*row, "  " if row else " ", (key.first_key, style[0]), (f" {key.label}", style[1]))
     return row
@@ -84,8 +84,8 @@ class Footer(Board):
             return
         text, tone = self._notice
         if not text:
-            own = line(" ", *self._dialog, " ") if self._dialog else EMPTY_LINE
-            self.paint([(*own, *compose_footer(self._keys, self.size.width - measure_width(own)))])
+            dialog_line = line(" ", *self._dialog, " ") if self._dialog else EMPTY_LINE
+            self.paint([(*dialog_line, *compose_footer(self._keys, self.size.width - measure_width(dialog_line)))])
             return
         glyph = line((f" {NOTICE_GLYPHS.get(tone, '▸')} ", f"notice-{tone}"))
         self.paint([line(*glyph, *fit_words(text, self.size.width - measure_width(glyph), f"notice-{tone}"))])
@@ -120,15 +120,15 @@ def build_check_bar(check: CheckState, columns: int) -> list[Line]:
     ]
     if check.stale_reads and check.is_running:
         parts.append(line(("stale reads", "warn")))
-    shown = join_parts(parts if check.history else (), columns - measure_width(head))
-    is_roomy = measure_width(head) + measure_width(shown) + measure_width(tail) < columns
+    shown_parts = join_parts(parts if check.history else (), columns - measure_width(head))
+    is_roomy = measure_width(head) + measure_width(shown_parts) + measure_width(tail) < columns
     has_reason = analysis.checked or not check.is_running
     reason = check.error or (analysis.reason if has_reason else "")
     if not reason and check.is_running:
         reason = check.describe_unled()
     reason_tone = "bad" if tone == "bad" else "warn"
-    under = [line(" ", *fit_words(reason, columns - 2, reason_tone))] if reason else []
-    return [join_ends(line(*head, *shown), tail if is_roomy else EMPTY_LINE, columns), *under]
+    lower_lines = [line(" ", *fit_words(reason, columns - 2, reason_tone))] if reason else []
+    return [join_ends(line(*head, *shown_parts), tail if is_roomy else EMPTY_LINE, columns), *lower_lines]
 
 
 def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[Line]:
@@ -144,11 +144,11 @@ def build_chapter_bar(chapter: Chapter, columns: int, now: float = 0.0) -> list[
     if len(beside) <= 2:
         out = [join_ends(line(*head, (beside[0], "strong")), tail, columns)]
         return out + [line(" " * measure_width(head), (row, "strong")) for row in beside[1:]]
-    under = wrap(chapter.caption, columns - 2)
+    lower_lines = wrap(chapter.caption, columns - 2)
     rows = (
-        under
-        if len(under) <= MAX_CAPTION_ROWS
-        else [*under[: MAX_CAPTION_ROWS - 1], under[MAX_CAPTION_ROWS - 1] + " …"]
+        lower_lines
+        if len(lower_lines) <= MAX_CAPTION_ROWS
+        else [*lower_lines[: MAX_CAPTION_ROWS - 1], lower_lines[MAX_CAPTION_ROWS - 1] + " …"]
     )
     return [join_ends(head, tail, columns), *(line(" ", (row, "strong")) for row in rows)]
 
@@ -161,7 +161,7 @@ def _build_countdown(chapter: Chapter, now: float) -> Line:
 
 def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
     """Return the position in a record, its marks and its speed."""
-    whole = max(playback.duration, 0.001)
+    duration_s = max(playback.duration, 0.001)
     head = line(
         (" ▸ " if playback.playing else " ‖ ", "accent"), (format_clock_tenths(playback.position), "strong"), " "
     )
@@ -172,10 +172,10 @@ def build_playback_bar(playback: Playback, columns: int) -> list[Line]:
     room = columns - measure_width(head) - measure_width(tail)
     if room < 10:
         return [join_parts([head, line((speed, "accent"))], columns)]
-    at = min(room - 1, max(0, int(playback.position / whole * (room - 1))))
+    at = min(room - 1, max(0, int(playback.position / duration_s * (room - 1))))
     track: list[Span] = [("━", "accent") if n < at else ("─", "faint") for n in range(room)]
     for t, label in playback.marks:
-        n = min(room - 1, max(0, int(t / whole * (room - 1))))
+        n = min(room - 1, max(0, int(t / duration_s * (room - 1))))
         track[n] = (MARK_GLYPHS.get(label, "·"), MARK_STYLES.get(label, "info"))
     track[at] = ("█", "strong")
     return [line(*head, *track, *tail)]

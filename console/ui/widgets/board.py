@@ -34,12 +34,12 @@ def find_changed_cells(old: Line, new: Line) -> tuple[int, int] | None:
 
 def _count_common_cells(old: Sequence[Span], new: Sequence[Span]) -> int:
     """Return the cells of the spans that both lines begin with."""
-    same = 0
+    common_count = 0
     for a, b in zip(old, new, strict=False):
         if a != b:
             break
-        same += count_cells(a[0])
-    return same
+        common_count += count_cells(a[0])
+    return common_count
 
 
 class RowWriter(Protocol):

@@ -53,9 +53,9 @@ class TimeAxis:
 def fit_time_axis(intervals: Sequence[Interval], now: float, columns: int, reach_s: float = CHART_REACH_S) -> TimeAxis:
     """Return an axis that the intervals fill, however few they are. It goes on to `now` once they have stopped."""
     last = intervals[-1]
-    ended = max(last.t, now - 2 * last.seconds)
-    began = max(intervals[0].t - intervals[0].seconds, ended - reach_s)
-    return TimeAxis(min(began, ended - 1), ended, columns)
+    ended_at = max(last.t, now - 2 * last.seconds)
+    began = max(intervals[0].t - intervals[0].seconds, ended_at - reach_s)
+    return TimeAxis(min(began, ended_at - 1), ended_at, columns)
 
 
 def draw_sparkline(values: Sequence[float | None]) -> str:
@@ -63,11 +63,11 @@ def draw_sparkline(values: Sequence[float | None]) -> str:
 
     A missing value is a gap; equal values are a line.
     """
-    known = [v for v in values if v is not None]
-    if not known:
+    known_values = [v for v in values if v is not None]
+    if not known_values:
         return ""
-    low = min(known)
-    span = max(known) - min(known)
+    low = min(known_values)
+    span = max(known_values) - min(known_values)
     level = []
     for value in values:
         if value is None:
@@ -82,12 +82,12 @@ def draw_throughput_line(series: ThroughputSeries, now: float, columns: int) -> 
     axis = fit_time_axis(series.intervals, now, columns, columns * SPARKLINE_STEP_S)
     values = fill_columns(series.intervals, axis)
     top = _choose_top(series, values)
-    lost = {column for loss in series.losses for column in _find_columns(loss, axis)}
+    lost_columns = {column for loss in series.losses for column in _find_columns(loss, axis)}
     cells: list[Span] = []
     for column, value in enumerate(values):
         if value is None:
             cells.append(("·", "faint"))
-        elif column in lost:
+        elif column in lost_columns:
             cells.append(LOSS_CELL)
         else:
             cells.append((BLOCK_GLYPHS[1 + round(5 * min(1.0, value / top))], "area"))
@@ -110,24 +110,24 @@ def fill_columns(
     """Return the mean value of each column, or None where no interval covers it."""
     step_s = axis.step_s
     sums = [0.0] * axis.columns
-    covered = [0.0] * axis.columns
+    covered_s = [0.0] * axis.columns
     for n in reversed(range(len(intervals))):
         interval = intervals[n]
-        ended = interval.t
-        if ended <= axis.began:
+        ended_at = interval.t
+        if ended_at <= axis.began:
             break
-        began = ended - interval.seconds
+        began = ended_at - interval.seconds
         if n and began - intervals[n - 1].t < interval.seconds:  # a report that comes a little late leaves no gap
             began = intervals[n - 1].t
         value = measure(interval)
         if value is None:
             continue
-        for column in range(max(0, axis.find_column(began)), axis.find_column(ended) + 1):
-            left = axis.began + column * step_s
-            cover = max(0.0, min(ended, left + step_s) - max(began, left))
+        for column in range(max(0, axis.find_column(began)), axis.find_column(ended_at) + 1):
+            column_start = axis.began + column * step_s
+            cover = max(0.0, min(ended_at, column_start + step_s) - max(began, column_start))
             sums[column] += value * cover
-            covered[column] += cover
-    return [total / seconds if seconds > step_s / 5 else None for total, seconds in zip(sums, covered, strict=True)]
+            covered_s[column] += cover
+    return [total / seconds if seconds > step_s / 5 else None for total, seconds in zip(sums, covered_s, strict=True)]
 
 
 def is_catching_up(ops: float, baseline_ops: float | None) -> bool:
@@ -217,15 +217,15 @@ def _fill_loss(canvas: list[list[Span]], columns: range) -> None:
 
 def _label_catch_ups(top_row: Sequence[Span]) -> list[Span]:
     """Return the top row of the chart with a word in each run of arrows that has room for it."""
-    labelled = list[Span]()
+    label_spans = list[Span]()
     for cell, group in groupby(top_row):
         width = len(list(group))
         if cell == CATCH_UP_CELL and width > len(CATCH_UP_LABEL):
             glyph, style = cell
-            labelled += [(character, style) for character in CATCH_UP_LABEL.center(width, glyph)]
+            label_spans += [(character, style) for character in CATCH_UP_LABEL.center(width, glyph)]
         else:
-            labelled += [cell] * width
-    return labelled
+            label_spans += [cell] * width
+    return label_spans
 
 
 def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_present: bool) -> None:
@@ -242,8 +242,8 @@ def _label_loss(canvas: list[list[Span]], loss: Loss, columns: range, *, is_pres
     depth = max(sum(row[column] == LOSS_CELL for row in canvas) for column in columns)
     middle = max(0, depth - 1) // 2
     is_inside = len(text) <= len(columns)
-    centred = columns.start + (len(columns) - len(text)) // 2
-    starts = (centred,) if is_inside else (columns.start - len(text), columns.stop)
+    centred_start = columns.start + (len(columns) - len(text)) // 2
+    starts = (centred_start,) if is_inside else (columns.start - len(text), columns.stop)
     for left in starts:
         if left < 0 or left + len(text) > len(canvas[0]):
             continue
@@ -290,8 +290,8 @@ def _draw_mark(label: str) -> Span:
 def _add_scale(canvas: Sequence[Sequence[Span]], top: str) -> list[Line]:
     """Return the rows with the scale at their left."""
     first: Line = ((top.rjust(AXIS_WIDTH - 2), "dim"), (" ┤", "faint"))
-    other: Line = ((" " * (AXIS_WIDTH - 1) + "│", "faint"),)
-    return [(other if y else first) + merge_spans(row) for y, row in enumerate(canvas)]
+    other_line: Line = ((" " * (AXIS_WIDTH - 1) + "│", "faint"),)
+    return [(other_line if y else first) + merge_spans(row) for y, row in enumerate(canvas)]
 
 
 def _draw_axis(axis: TimeAxis, values: Sequence[float | None], stems: Sequence[tuple[int, str]]) -> Line:

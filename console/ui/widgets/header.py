@@ -60,7 +60,7 @@ def build_header_parts(
         clock: Shown in place of the time of the view.
     """
     word, style = choose_console_word(view, failed)
-    injected = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
+    injected_line = line((f"{len(view.begun)}/{view.limit}", "strong"), (" injected", "dim"))
     out: list[Part] = [
         (PartForm(20, line(("Chaos Console", "title"))),),
         (PartForm(92, line((clip(clean_text(view.project), MAX_PROJECT_WIDTH), "accent"))),),
@@ -72,7 +72,7 @@ def build_header_parts(
         (PartForm(95, line((f"no data {format_age(quiet)}" if quiet else "", "warn")), room=0),),
         (PartForm(100, line((f" {word} " if word else "", style)), WORD_ROOM, is_right=True),),
         (PartForm(60, _build_load(view), LOAD_ROOM, is_right=True),),
-        (PartForm(10, injected, is_right=True),) if connected else (),
+        (PartForm(10, injected_line, is_right=True),) if connected else (),
         (PartForm(91, line((clock or format_clock(view.now), "dim")), is_right=True),) if connected else (),
     ]
     return [part for part in out if part and (part[0].text or part[0].room)]
@@ -139,13 +139,13 @@ def compose_header(all_parts: list[Part], kill: str, columns: int) -> Line:
     if columns >= MIN_STEADY_COLUMNS:  # what is shown then depends on the width, and not on the state
         parts = _drop_lightest(parts, room, lambda form: _measure_kept_room(form, gap))
     parts = _drop_lightest(parts, room, lambda form: measure_width(form.text) + gap if form.text else 0)
-    left = _join_forms([forms[0] for forms in parts if not forms[0].is_right], gap)
+    left_line = _join_forms([forms[0] for forms in parts if not forms[0].is_right], gap)
     at_right = [forms[0] for forms in parts if forms[0].is_right]
     right = _join_forms([_align_right(form) for form in at_right], gap)
-    if measure_width(left) + measure_width(right) > room:
+    if measure_width(left_line) + measure_width(right) > room:
         right = _join_forms(at_right, gap)
     margin = (" ", "t")  # in place of the first gap
-    row = (*pad((margin, *left[1:]), room - measure_width(right)), *right)
+    row = (*pad((margin, *left_line[1:]), room - measure_width(right)), *right)
     return (*pad(row, room + 1), (chip, kill))
 
 
@@ -156,11 +156,13 @@ def _measure_kept_room(form: PartForm, gap: int) -> int:
 
 def _drop_lightest(parts: list[Part], room: int, measure: Callable[[PartForm], int]) -> list[Part]:
     """Return the parts that fit, each from the first of its forms that is left."""
-    kept = list(parts)
-    while len(kept) > 1 and sum(measure(forms[0]) for forms in kept) > room:
-        lightest = min((n for n, forms in enumerate(kept) if measure(forms[0])), key=lambda n: kept[n][0].weight)
-        kept[lightest : lightest + 1] = [kept[lightest][1:]] if kept[lightest][1:] else []
-    return kept
+    kept_parts = list(parts)
+    while len(kept_parts) > 1 and sum(measure(forms[0]) for forms in kept_parts) > room:
+        lightest = min(
+            (n for n, forms in enumerate(kept_parts) if measure(forms[0])), key=lambda n: kept_parts[n][0].weight
+        )
+        kept_parts[lightest : lightest + 1] = [kept_parts[lightest][1:]] if kept_parts[lightest][1:] else []
+    return kept_parts
 
 
 def _align_right(form: PartForm) -> PartForm:

@@ -228,16 +228,16 @@ class Listing(Board, can_focus=True):
         other_room = before is not None and (before.rows, before.size[1]) != (len(self._all_rows), size[1])
         if at is not None and before is not None and before.cursor_row is not None and other_room and not self.follow:
             self._scroll_to_row(at, [n for n, r in enumerate(self._all_rows) if r.key])  # keep the selected row visible
-        shown = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
+        shown_lines = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
         border = (self.build_heading(), self.build_status(), self.build_footer())
         state = _DrawnState(
-            shown, size, border, self.first_row, at, len(self._all_rows), self.shows_focus, self.app.theme
+            shown_lines, size, border, self.first_row, at, len(self._all_rows), self.shows_focus, self.app.theme
         )
         if self._drawn_state is not None and self._drawn_state[0] is self._rows and before == state:
             return  # the widget shows this already
         body = [
             (("▸", "accent") if self.first_row + y == at and self.shows_focus else (" ", "t"), *pad(row, columns))
-            for y, row in enumerate(shown)
+            for y, row in enumerate(shown_lines)
         ]
         pair = BORDERS_BY_THEME.get(self.app.theme, BORDERS_BY_THEME["chaos"])
         frame, style = (pair[1], "frame-focus") if self.shows_focus else (pair[0], "frame")
@@ -267,8 +267,8 @@ class Listing(Board, can_focus=True):
         if at is None or not stops:
             self.scroll_rows(rows)
             return
-        here = stops.index(at)
-        target = stops[max(0, min(len(stops) - 1, here + rows))]
+        position = stops.index(at)
+        target = stops[max(0, min(len(stops) - 1, position + rows))]
         self.cursor = self._all_rows[target].key
         self._scroll_to_row(target, stops)
         self.redraw_for_cursor()
@@ -367,9 +367,9 @@ class Listing(Board, can_focus=True):
             return
         at = self.first_row + event.y - 1
         if 0 <= at < len(self._all_rows) and self._all_rows[at].key and 0 < event.y <= self.body_height:
-            again = self._all_rows[at].key == self.cursor
+            is_same_row = self._all_rows[at].key == self.cursor
             self.cursor = self._all_rows[at].key
             self.redraw_for_cursor()
             self.post_message(
-                self.Chosen(self, self.cursor) if again and event.chain > 1 else self.Moved(self, self.cursor)
+                self.Chosen(self, self.cursor) if is_same_row and event.chain > 1 else self.Moved(self, self.cursor)
             )

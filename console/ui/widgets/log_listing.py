@@ -95,8 +95,8 @@ class LogListing(Listing):
                 at = max(at, plain.find(part, at))
                 self._origins.append(_RowOrigin(number, at if n else 0, indent if n else 0))
                 lead = entry.lead if n == 0 and part.startswith(get_plain_text(entry.lead)) else EMPTY_LINE
-                rest = (part.removeprefix(get_plain_text(lead)), entry.style)
-                rows.append(Row(line(*(entry.head if n == 0 else pad(EMPTY_LINE, indent)), *lead, rest)))
+                remainder = (part.removeprefix(get_plain_text(lead)), entry.style)
+                rows.append(Row(line(*(entry.head if n == 0 else pad(EMPTY_LINE, indent)), *lead, remainder)))
                 at += len(part)
         return rows or [Row(EMPTY_LINE), *(Row(text) for text in self.describe_empty(columns))]
 
@@ -132,9 +132,9 @@ class LogListing(Listing):
             return
         self._moving_end = max(0, min(len(self._entries) - 1, self._moving_end + rows))
         self._mark_entries()
-        shown = [n for n, origin in enumerate(self._origins) if origin.entry == self._moving_end]
-        self._bring_into_sight(shown[-1])
-        self._bring_into_sight(shown[0])
+        shown_rows = [n for n, origin in enumerate(self._origins) if origin.entry == self._moving_end]
+        self._bring_into_sight(shown_rows[-1])
+        self._bring_into_sight(shown_rows[0])
         self.redraw()
 
     def action_copy(self) -> None:
@@ -189,11 +189,11 @@ class LogListing(Listing):
         if y > self.body_height:
             return strip.apply_offsets(MAX_COLUMN, row - 1)
         selection = self.text_selection
-        marked = selection.get_span(row) if selection is not None and row < len(self._origins) else None
-        if marked is not None:
+        marked_span = selection.get_span(row) if selection is not None and row < len(self._origins) else None
+        if marked_span is not None:
             text = get_plain_text(self._all_rows[row].line)
-            end = len(text) if marked[1] == -1 else marked[1]
-            cells = [TEXT_COLUMN + count_cells(text[: max(0, at)]) for at in (marked[0], end)]
+            end = len(text) if marked_span[1] == -1 else marked_span[1]
+            cells = [TEXT_COLUMN + count_cells(text[: max(0, at)]) for at in (marked_span[0], end)]
             if cells[0] < cells[1]:
                 before, inside, after = strip.divide([*cells, strip.cell_length])
                 style = self._filter_style(self._get_text_style("cursor"))

@@ -28,10 +28,10 @@ class Weakness:
 
     def __str__(self) -> str:
         remedy = f" {self.remedy}" if self.remedy else ""
-        where = clean_line(self.where, 120)
+        location = clean_line(self.where, 120)
         # Behind a name such as `services.secret-store` a colon would make the next word look like a secret.
-        separator = ":" if redact_secrets(f"{where}: word").endswith("word") else ","
-        return f"- **{self.gravity}** {where}{separator} {escape_markdown(self.what, 300)}.{remedy}"
+        separator = ":" if redact_secrets(f"{location}: word").endswith("word") else ","
+        return f"- **{self.gravity}** {location}{separator} {escape_markdown(self.what, 300)}.{remedy}"
 
 
 def format_weaknesses(found: Sequence[Weakness], checked_points: str) -> str:
@@ -42,16 +42,16 @@ def format_weaknesses(found: Sequence[Weakness], checked_points: str) -> str:
     if not found:
         return f"No weakness was found. Checked: {checked_points}."
     unread = [w for w in found if w.gravity == UNREAD]
-    ranked = sorted((w for w in found if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity))
-    head = [] if ranked else ["The check is incomplete:", ""]
-    return "\n".join([*head, *_format_rows(ranked, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
+    ranked_weaknesses = sorted((w for w in found if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity))
+    head = [] if ranked_weaknesses else ["The check is incomplete:", ""]
+    return "\n".join([*head, *_format_rows(ranked_weaknesses, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
 
 
 def _format_rows(found: Sequence[Weakness], limit: int) -> list[str]:
     distinct = list(dict.fromkeys(found))
     left_out = Counter(w.gravity for w in distinct[limit:])
-    more = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
+    left_out_text = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
     lines = [str(finding) for finding in distinct[:limit]]
     if left_out:
-        lines.append(f"- and {left_out.total():,} more ({more})")
+        lines.append(f"- and {left_out.total():,} more ({left_out_text})")
     return lines

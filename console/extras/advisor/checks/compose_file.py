@@ -118,15 +118,15 @@ def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[We
         yield Weakness(UNREAD, where, f"`{port}` {reason}, so it may be open to other machines")
         return
     is_tcp = protocol.lower() in ("", "tcp")
-    known = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
-    if known:
-        names = f" ({', '.join(KNOWN_PORTS[n] for n in known)})"
+    known_ports = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
+    if known_ports:
+        names = f" ({', '.join(KNOWN_PORTS[n] for n in known_ports)})"
     elif is_tcp:
         names = ""
     else:
         names = f"/{protocol}"
     yield Weakness(
-        CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known else WARNING,
+        CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known_ports else WARNING,
         where,
         f"port {target}{names} is open to {reach}",
         f"Bind it to 127.0.0.1, or protect it with TLS: `127.0.0.1:…:{target}`.",
@@ -200,17 +200,17 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     """Return the weaknesses of all services and of the parts beside them, in the order of the file."""
     data = {"services": data} if _is_first_version(data) else data
     services = read_mapping(data.get("services"))
-    found = []
+    weaknesses = []
     if not services:
-        found.append(Weakness(UNREAD, "services", "there is no mapping of services"))
+        weaknesses.append(Weakness(UNREAD, "services", "there is no mapping of services"))
     for name, own in services.items():
-        where = f"services.{name}"
+        location = f"services.{name}"
         if not isinstance(own, Mapping):
-            found.append(Weakness(UNREAD, where, "it is no mapping of fields"))
+            weaknesses.append(Weakness(UNREAD, location, "it is no mapping of fields"))
             continue
         service = _extend_service(own, services)
-        found += [w for check in _SERVICE_CHECKS for w in check(where, service)]
-    return [*found, *_check_other_parts(data)]
+        weaknesses += [w for check in _SERVICE_CHECKS for w in check(location, service)]
+    return [*weaknesses, *_check_other_parts(data)]
 
 
 def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> ComposeService:
@@ -223,10 +223,10 @@ def _extend_service(service: ComposeService, services: Mapping[str, Any]) -> Com
         name = extends.get("service") if isinstance(extends, Mapping) and "file" not in extends else extends
         if not isinstance(name, str) or not isinstance(services.get(name), Mapping):
             break
-        inherited = {
+        inherited_fields = {
             k: v for k, v in services[name].items() if k in ("extends", "image", "mem_limit", "deploy", "privileged")
         }
-        service = {**inherited, **{k: v for k, v in service.items() if k != "extends"}}
+        service = {**inherited_fields, **{k: v for k, v in service.items() if k != "extends"}}
     return service
 
 
@@ -293,8 +293,8 @@ def _check_mounts(where: str, service: ComposeService) -> Iterator[Weakness]:
 def _check_host_path(where: str, source: str) -> Iterator[Weakness]:
     path = posixpath.normpath(source)
     if _SOCKET_PATH.search(path):
-        what = "the engine's socket is mounted: a process in this container can become root on the host"
-        yield Weakness(CRITICAL, where, what, "Remove it, or use a proxy that only allows reading.")
+        message = "the engine's socket is mounted: a process in this container can become root on the host"
+        yield Weakness(CRITICAL, where, message, "Remove it, or use a proxy that only allows reading.")
     elif path in ("/", "//") or _HOST_PATH.fullmatch(path):
         gravity = WARNING if path.strip("/") else CRITICAL
         yield Weakness(gravity, where, f"{path} of the host is mounted", "Mount only the folder that it needs.")
@@ -306,10 +306,10 @@ def _check_privileges(where: str, service: ComposeService) -> Iterator[Weakness]
         parts |= {f"{where}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
     for place, part in parts.items():
         if is_true(part.get("privileged")):
-            what = "the container has all rights of the host's root"
-            yield Weakness(CRITICAL, f"{place}.privileged", what, "Add only the capability that it needs.")
-    added = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
-    if strong := sorted(_STRONG_CAPABILITIES & added):
+            message = "the container has all rights of the host's root"
+            yield Weakness(CRITICAL, f"{place}.privileged", message, "Add only the capability that it needs.")
+    added_capabilities = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
+    if strong := sorted(_STRONG_CAPABILITIES & added_capabilities):
         yield Weakness(WARNING, f"{where}.cap_add", f"{', '.join(strong)} gives rights outside the container")
     for space in _NAMESPACE_FIELDS:
         if interpolate(service.get(space)) == "host":

@@ -110,8 +110,8 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
             key = line[1:].strip()
         else:
             key = ""
-        if (named := _FILE_LINE.match(line)) is not None:
-            file = named[1]
+        if (match := _FILE_LINE.match(line)) is not None:
+            file = match[1]
         elif (hunk := _HUNK_LINE.match(line)) is not None:
             at = int(hunk[1])
         elif line.startswith("+"):
@@ -126,8 +126,8 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
 def find_weaknesses(text: str) -> list[Weakness]:
     """Return the weaknesses of the added lines, then those of the whole change."""
     lines = list(parse_changes(text))
-    found = [w for c in lines if c.added for w in _check_line(c)]
-    return [*found, *_check_change(lines)]
+    weaknesses = [w for c in lines if c.added for w in _check_line(c)]
+    return [*weaknesses, *_check_change(lines)]
 
 
 def list_unread(text: str) -> list[Weakness]:
@@ -140,28 +140,28 @@ def list_unread(text: str) -> list[Weakness]:
 
 
 def _check_line(changed: ChangedLine) -> Iterator[Weakness]:
-    where = f"{changed.file}:{changed.line}"
+    location = f"{changed.file}:{changed.line}"
     if changed.list_key == "ports:" and _COMPOSE_PATH.search(changed.file):
-        yield from check_port(where, changed.text.partition(" #")[0].strip("-\"' \t"))
+        yield from check_port(location, changed.text.partition(" #")[0].strip("-\"' \t"))
     literal = _PLAIN_ASSIGNMENT.sub("", changed.text)  # `token=token` passes a value on and contains no secret
     if redact_secrets(literal) != literal:
         yield Weakness(
             CRITICAL,
-            where,
+            location,
             "a secret is written into the change",
             "Remove it, and replace the secret, as it has been exposed.",
         )
     for gravity, pattern, what, remedy in _LINE_PATTERNS:
         if re.search(pattern, changed.text):
-            yield Weakness(gravity, where, what, remedy)
+            yield Weakness(gravity, location, what, remedy)
     if _TEST_PATH.search(changed.file) and re.search(r"\bsleep\(\s*[\d.]+", changed.text):
         yield Weakness(
-            WARNING, where, "a test sleeps for a fixed time and fails on a busy machine", "Wait for the condition."
+            WARNING, location, "a test sleeps for a fixed time and fails on a busy machine", "Wait for the condition."
         )
 
 
 def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
-    added = [c for c in lines if c.added]
+    added_lines = [c for c in lines if c.added]
     files = {c.file for c in lines}
     tests = {f for f in files if _TEST_PATH.search(f)}
     code = sorted(f for f in files - tests if _CODE_PATH.search(f))
@@ -180,11 +180,11 @@ def _check_change(lines: list[ChangedLine]) -> Iterator[Weakness]:
             f"{count[False] - count[True]} fewer tests than before",
             "Explain why.",
         )
-    if len(added) > MAX_ADDED_LINES:
+    if len(added_lines) > MAX_ADDED_LINES:
         yield Weakness(
             NOTE,
             f"{len(files)} files",
-            f"{len(added):,} lines are added at once",
+            f"{len(added_lines):,} lines are added at once",
             "Smaller changes are easier to review.",
         )
 
@@ -194,8 +194,10 @@ def format_plan(diff: str) -> str:
     lines = list(_list_changed_texts(diff))
     steps = []
     for pattern, subject, experiment, question in PLAN_RULES:
-        if where := next((where for where, text in lines if re.search(pattern, text, re.IGNORECASE)), ""):
-            steps.append(f"- [ ] `chaos-console experiment run {experiment}`: {question}? `{where}` changes {subject}.")
+        if location := next((location for location, text in lines if re.search(pattern, text, re.IGNORECASE)), ""):
+            steps.append(
+                f"- [ ] `chaos-console experiment run {experiment}`: {question}? `{location}` changes {subject}."
+            )
     head = "Run these on a lab before and after the change, and compare them with `chaos-console experiment compare`:"
     return "\n".join([head, "", *steps]) if steps else ""
 

@@ -24,10 +24,10 @@ def find_weaknesses(text: str, name: str) -> list[Weakness]:
         document = parse_document(text.encode(), name)
     except ReadingError as error:
         return [Weakness(CRITICAL, name, str(error))]
-    checked = check_experiment(document)
-    if isinstance(checked, Experiment):
-        return list(_check_experiment(checked))
-    return [Weakness(CRITICAL, f"{p.where}: {p.field}", p.message) for p in checked]
+    result = check_experiment(document)
+    if isinstance(result, Experiment):
+        return list(_check_experiment(result))
+    return [Weakness(CRITICAL, f"{p.where}: {p.field}", p.message) for p in result]
 
 
 def _check_experiment(experiment: Experiment) -> Iterator[Weakness]:

@@ -291,45 +291,45 @@ class LogSummary:
         counts = [f"{self._levels[level]:,} {level}" for level in _LEVEL_ORDER if self._levels[level]]
         if counts and self._levels[""]:
             counts.append(f"{self._levels['']:,} without a level, which were not judged")
-        counted = f": {', '.join(counts)}." if counts else ", none with a level that is known, so none was judged."
-        head = " ".join((f"{pluralize(self._line_count, 'line')}{counted}", *gaps, *self._gaps))
+        counts_text = f": {', '.join(counts)}." if counts else ", none with a level that is known, so none was judged."
+        head = " ".join((f"{pluralize(self._line_count, 'line')}{counts_text}", *gaps, *self._gaps))
         rows = [*self._list_rows(FATAL), *self._list_restarts(), *self._list_rows(ERROR), *self._list_rows(WARN)]
         return "\n".join([head, "", "The gravest first:", "", *rows]) if rows else head
 
     def _list_rows(self, gravity: str) -> list[str]:
         """Return fatal messages in their order, with the last of them; of other ones the most frequent."""
         limit = _SHOWN_KINDS[gravity]
-        found = list(self._complaints[gravity].values())
-        found.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
-        shown = found[:limit]
-        if gravity == FATAL and len(found) > limit:
-            shown[-1] = found[-1]
+        level_complaints = list(self._complaints[gravity].values())
+        level_complaints.sort(key=lambda c: (0 if gravity == FATAL else -c.count, c.line_number))
+        shown_items = level_complaints[:limit]
+        if gravity == FATAL and len(level_complaints) > limit:
+            shown_items[-1] = level_complaints[-1]
         rows = [
             f"- {pluralize(c.count, 'time')}, first in line {c.line_number:,}: "
             f"{clean_line(c.example, MAX_SHOWN_LENGTH)}"
-            for c in shown
+            for c in shown_items
         ]
-        if len(found) > limit:
-            lines = pluralize(sum(c.count for c in found) - sum(c.count for c in shown), "line")
-            rows.append(f"- and {pluralize(len(found) - limit, 'more kind')} of {gravity}, in {lines}")
+        if len(level_complaints) > limit:
+            lines = pluralize(sum(c.count for c in level_complaints) - sum(c.count for c in shown_items), "line")
+            rows.append(f"- and {pluralize(len(level_complaints) - limit, 'more kind')} of {gravity}, in {lines}")
         return rows
 
     def _list_restarts(self) -> list[str]:
-        found = [(w, name, p) for w, named in self._processes.items() for name, p in named.items()]
-        found = [(w, name, p) for w, name, p in found if p.starts > 1 or p.abrupt_starts]
-        found.sort(key=lambda item: -item[2].abrupt_starts)
+        all_processes = [(w, name, p) for w, named in self._processes.items() for name, p in named.items()]
+        all_processes = [(w, name, p) for w, name, p in all_processes if p.starts > 1 or p.abrupt_starts]
+        all_processes.sort(key=lambda item: -item[2].abrupt_starts)
         rows = []
-        for writer, program, process in found[:MAX_SHOWN_PROCESSES]:
-            who = f"{program} ({clean_line(writer, 80)})" if writer else program
+        for writer, program, process in all_processes[:MAX_SHOWN_PROCESSES]:
+            process_text = f"{program} ({clean_line(writer, 80)})" if writer else program
             abrupt = f"{process.abrupt_starts:,} of them without an orderly end before, as after a kill or a crash"
             ends = (
                 f"{abrupt}; first in line {process.abrupt_line:,}"
                 if process.abrupt_starts
                 else "each after an orderly end"
             )
-            rows.append(f"- {pluralize(process.starts, 'start')} of {who}, {ends}")
-        more = len(found) - MAX_SHOWN_PROCESSES
-        return [*rows, f"- and {more:,} more that started again"] if more > 0 else rows
+            rows.append(f"- {pluralize(process.starts, 'start')} of {process_text}, {ends}")
+        hidden_count = len(all_processes) - MAX_SHOWN_PROCESSES
+        return [*rows, f"- and {hidden_count:,} more that started again"] if hidden_count > 0 else rows
 
 
 def _was_running(writer: str, lines: list[str], index: int) -> bool:
@@ -338,12 +338,12 @@ def _was_running(writer: str, lines: list[str], index: int) -> bool:
     if started is not None:
         for line in lines[max(0, index - MAX_EARLIER_LINES) : index]:
             entry = parse_log_line(line)
-            written = _read_day_seconds(line)
+            written_at = _read_day_seconds(line)
             if (
                 entry.level
-                and written is not None
+                and written_at is not None
                 and get_writer(entry) == writer
-                and abs((started or 0) - written) > START_UP_S
+                and abs((started or 0) - written_at) > START_UP_S
             ):
                 return True
     return False

@@ -32,8 +32,8 @@ def find_weaknesses(text: str) -> list[Weakness]:
 
 def find_section(text: str, *names: str) -> str:
     """Return the body of the first section whose heading contains one of the words."""
-    found = re.search(rf"^#+ [^\n]*\b({'|'.join(names)})\b[^\n]*\n(.*?)(?=^#|\Z)", text, re.I | re.M | re.S)
-    return found[2] if found else ""
+    match = re.search(rf"^#+ [^\n]*\b({'|'.join(names)})\b[^\n]*\n(.*?)(?=^#|\Z)", text, re.I | re.M | re.S)
+    return match[2] if match else ""
 
 
 def _check_impact(text: str) -> Iterator[Weakness]:
@@ -51,12 +51,12 @@ def _check_timeline(text: str) -> Iterator[Weakness]:
     times = [int(h) * 3600 + int(m) * 60 + int(s or 0) for h, m, s in _TIME_PATTERN.findall(body)]
     if len(times) < 3:
         yield Weakness(WARNING, "timeline", "it has fewer than three times", "Add onset, detection, action and end.")
-    back = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
-    if back is not None:
+    first_unordered = next((n for n in range(1, len(times)) if times[n] < times[n - 1]), None)
+    if first_unordered is not None:
         yield Weakness(
             CRITICAL,
             "timeline",
-            f"entry {back + 1} is earlier than the one before it",
+            f"entry {first_unordered + 1} is earlier than the one before it",
             "An effect cannot come before its cause: check the clocks.",
         )
     if body and not re.search(r"detect|notic|alert|page|saw", body, re.I):

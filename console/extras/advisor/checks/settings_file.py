@@ -31,8 +31,8 @@ def _check_form(data: Mapping[str, Any]) -> Iterator[Weakness]:
 
 
 def _read_table(data: Mapping[str, Any], name: str) -> Mapping[str, Any]:
-    found = data.get(name)
-    return found if isinstance(found, Mapping) else {}
+    table = data.get(name)
+    return table if isinstance(table, Mapping) else {}
 
 
 def _check_secrets(data: Mapping[str, Any]) -> Iterator[Weakness]:

@@ -67,8 +67,8 @@ def find_flaws(mode: AdviceMode, text: str) -> list[str]:
     """Return the flaws of an answer in this mode: missing sections, too many words; empty if there are none."""
     headings = [m[1].strip(" :*").lower() for m in _HEADING_PATTERN.finditer(text)]
     bodies = [b.strip() for b in _HEADING_PATTERN.split(text)[2::2]]
-    filled = {h for h, body in zip(headings, bodies, strict=True) if body}
-    flaws = [f"no section {s.name!r}" for s in mode.section if s.name.lower() not in filled]
+    filled_headings = {h for h, body in zip(headings, bodies, strict=True) if body}
+    flaws = [f"no section {s.name!r}" for s in mode.section if s.name.lower() not in filled_headings]
     count = len(text.split())
     if count > mode.words * 1.5:
         flaws.append(f"{count} words; the limit is {mode.words}")

@@ -112,10 +112,12 @@ class IncidentAlerts:
 
     def _end_merged(self, diagnosed: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
         """End the alerts of incidents that turned out to be part of another one."""
-        merged = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended.keys()
-        self._ended.update(dict.fromkeys(merged))
-        sent = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged))
-        return [self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent if last]
+        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended.keys()
+        self._ended.update(dict.fromkeys(merged_ids))
+        sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
+        return [
+            self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent_alerts if last
+        ]
 
     def _build_end(self, key: str, last: LastAlert, text: str, wall: float) -> Alert:
         title = f"{self._place}ended: {last.fault} of {last.component}"

@@ -41,7 +41,7 @@ def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
         logged: Level and text of apprise's lines.
     """
     summary = next((text for level, text in reversed(logged) if level in ("WARNING", "ERROR")), "it gave no reason")
-    details = [found for level, text in logged if level == "DEBUG" and (found := _read_detail(text))]
+    details = [detail for level, text in logged if level == "DEBUG" and (detail := _read_detail(text))]
     return clean_line(": ".join([summary.rstrip(". "), *details[-1:]]), 250)
 
 
@@ -162,32 +162,32 @@ def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = 
     if kind == "file":
         _append_line(Path(rest).expanduser(), {"title": title, "text": text, "at": time.time()})
     else:
-        shown = text if kind in ("mailto", "mailtos") else align_tables(text)
-        _send_notification(address, title, shown, apprise.NotifyType.INFO, apprise.NotifyFormat.MARKDOWN, files)
+        shown_text = text if kind in ("mailto", "mailtos") else align_tables(text)
+        _send_notification(address, title, shown_text, apprise.NotifyType.INFO, apprise.NotifyFormat.MARKDOWN, files)
 
 
 def _send_notification(
     address: str, title: str, text: str, kind: Any, form: Any = None, files: Sequence[Path] = ()
 ) -> None:
-    attached = [str(f) for f in files] or None
+    attachments = [str(f) for f in files] or None
     # A client that follows a redirect to a page, such as a login, asks for that page without the message, and takes it
     # for success. Only 307 and 308 keep the message.
     for follows in (False, True):
         notifier = _build_notifier(address, follows=follows)
-        logged: list[tuple[str, str]] = []
+        logged_messages: list[tuple[str, str]] = []
         # apprise may wait for a service's rate limit; the timeout limits how long the next alert has to wait.
         if notifier.notify(
             text,
             title,
             kind,
             body_format=form,
-            attach=attached,
+            attach=attachments,
             timeout=3 * DEADLINE_S,
             log_level=logging.DEBUG,
-            log_callback=partial(_keep_line, logged),
+            log_callback=partial(_keep_line, logged_messages),
         ):
             return
-        reason = describe_refusal(logged)
+        reason = describe_refusal(logged_messages)
         if not any(f"error={status}" in reason for status in (307, 308)):
             break
     raise DeliveryError(f"the service did not accept the message: {reason}")

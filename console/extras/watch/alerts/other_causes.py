@@ -72,20 +72,20 @@ class Escalation:
 
     async def escalate_due(self) -> None:
         """Escalate the due tickets, and report the end of escalated ones. Raises StorageError."""
-        waiting = await tickets.list_tickets(self._db, self._lab, unresolved=True)
-        for ticket in waiting:
+        waiting_tickets = await tickets.list_tickets(self._db, self._lab, unresolved=True)
+        for ticket in waiting_tickets:
             if ticket.is_open and ticket.state in _WAITING_STATES:
                 for route in self._routes:
                     await self._escalate_ticket(ticket, route)
-        ongoing_keys = {_build_key(t) for t in waiting if t.is_open}
+        ongoing_keys = {_build_key(t) for t in waiting_tickets if t.is_open}
         for key, _ in self._register:
             if key.startswith(_KEY_PREFIX) and key not in ongoing_keys:
                 await self._end_alert(key)
 
     async def _escalate_ticket(self, ticket: Ticket, route: AlertRoute) -> None:
         last_alert = self._register.get(_build_key(ticket))
-        early = self._wall() - ticket.began_wall < route.unacknowledged * 60
-        if early or (last_alert is not None and route.name in last_alert.routes):
+        is_early = self._wall() - ticket.began_wall < route.unacknowledged * 60
+        if is_early or (last_alert is not None and route.name in last_alert.routes):
             return
         minutes = f"{route.unacknowledged:g} min"
         advice = f"Do: {ticket.action}" if ticket.action else ""
@@ -103,8 +103,8 @@ class Escalation:
             self._register.end_incident(key)
             return
         title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.component}"
-        over = _build_alert(ticket, Phase.OVER, title, f"It is {ticket.state.value}.", self._wall(), key)
-        await asyncio.to_thread(self._router.queue_alert, over)
+        end_alert = _build_alert(ticket, Phase.OVER, title, f"It is {ticket.state.value}.", self._wall(), key)
+        await asyncio.to_thread(self._router.queue_alert, end_alert)
 
 
 def _build_key(ticket: Ticket) -> str:
@@ -116,9 +116,16 @@ def _get_fault(ticket: Ticket) -> str:
 
 
 def _build_alert(ticket: Ticket, phase: Phase, title: str, text: str, at: float, key: str = "") -> Alert:
-    where = ticket.component
+    component = ticket.component
     return Alert(
-        key or _build_key(ticket), phase, ticket.severity, _get_fault(ticket), where, clean_line(title, 200), text, at
+        key or _build_key(ticket),
+        phase,
+        ticket.severity,
+        _get_fault(ticket),
+        component,
+        clean_line(title, 200),
+        text,
+        at,
     )
 
 
@@ -141,21 +148,21 @@ class AuditAlerts:
 
     def _build_alert(self, row: AuditRow) -> Alert | None:
         data = parse_data(row)
-        why = clean_line(data.get("why", ""), 1000)
-        if row.action == "refused" and PRODUCTION_CODE in f"{data.get('code')} {why}":
+        reason = clean_line(data.get("why", ""), 1000)
+        if row.action == "refused" and PRODUCTION_CODE in f"{data.get('code')} {reason}":
             severity = "warning"
             kind = "production"
             title = "a fault in production was refused"
-            text = f"{clean_line(row.actor, 200)} asked for it: {why}"
+            text = f"{clean_line(row.actor, 200)} asked for it: {reason}"
         elif row.action == "escalation" and data.get("lab") == self._lab:
             severity = "critical" if data.get("severity") == "critical" else "warning"
             kind = "experiment"
             title = clean_line(data.get("finding"), 200)
-            text = f"{why}\n" + clean_line(f"Run {data.get('id')}; on call: {data.get('on_call')}", 300)
+            text = f"{reason}\n" + clean_line(f"Run {data.get('id')}; on call: {data.get('on_call')}", 300)
         elif row.action == JOB_ACTION and data.get("exit_code"):
             severity = "warning"
             kind = "schedule"
-            text = why
+            text = reason
             title = f"the scheduled job {clean_line(data.get('job'), 40)} failed"
         else:
             return None
@@ -199,7 +206,7 @@ class ProblemAlerts:
         """
         if not seeing:
             return []
-        explained = {
+        explained_components = {
             name for i in list_open(incidents) for name in ("", *i.components)
         }  # these have alerts of their own
         for problem in find_reasons(cluster, incidents):
@@ -210,11 +217,15 @@ class ProblemAlerts:
         for key, (problem, first, last) in list(self._lasting.items()):
             if now - last >= PROBLEM_ENDED_S:
                 del self._lasting[key]
-            elif key not in self._reported and last - first >= MIN_PROBLEM_S and problem.component not in explained:
+            elif (
+                key not in self._reported
+                and last - first >= MIN_PROBLEM_S
+                and problem.component not in explained_components
+            ):
                 self._reported.add(key)
                 due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected))
-        ended = [key for key in self._reported if key not in self._lasting and now >= PROBLEM_ENDED_S]
-        for key in ended:
+        ended_keys = [key for key in self._reported if key not in self._lasting and now >= PROBLEM_ENDED_S]
+        for key in ended_keys:
             self._reported.remove(key)
             kind, _, component = key.removeprefix(self._key_prefix).partition("/")
             problem = HealthProblem(kind, component, " of ".join(filter(None, (kind, component))))

@@ -75,7 +75,7 @@ class Outbox:
 
         Unreadable files, and old ones of all routes, are removed.
         """
-        found = []
+        alerts = []
         for path in self._list_files():
             try:
                 stored = msgspec.json.decode(path.read_bytes(), type=_StoredAlert)
@@ -86,8 +86,8 @@ class Outbox:
             if stored is None or time.time() - stored.alert.at > MAX_AGE_S:
                 _remove_file(path)
             elif stored.route == route:
-                found.append(QueuedAlert(path, route, stored.alert))
-        return [*found, *(letter for letter in list(self._unwritten) if letter.route == route)]
+                alerts.append(QueuedAlert(path, route, stored.alert))
+        return [*alerts, *(letter for letter in list(self._unwritten) if letter.route == route)]
 
     def remove_alert(self, queued: QueuedAlert) -> None:
         """Remove an alert that has arrived, or never will."""

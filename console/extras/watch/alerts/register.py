@@ -57,8 +57,8 @@ class AlertRegister:
     def record_alert(self, key: str, alert: LastAlert) -> None:
         """Store the last alert of an incident."""
         with self._lock:
-            earlier = self._last_alerts.pop(key, None)
-            alert.routes = earlier.routes if earlier is not None else alert.routes
+            earlier_alert = self._last_alerts.pop(key, None)
+            alert.routes = earlier_alert.routes if earlier_alert is not None else alert.routes
             self._last_alerts[key] = alert
             while len(self._last_alerts) > MAX_INCIDENTS:
                 del self._last_alerts[next(iter(self._last_alerts))]

@@ -29,22 +29,22 @@ DOCUMENTED_KINDS = (FoundIn.FAULT, FoundIn.SCENARIO)
 def describe_capacity(view: View) -> str:
     """Describe the space of each store, and how full the others would be without the largest one."""
     lines = []
-    used = 0.0
+    used_bytes = 0.0
     sizes = list[float]()
     for name in sorted(view.cluster.stores, key=natural_sort_key):
         pd = view.cluster.stores[name].pd
         if pd is None:
             continue
-        held = f"{pd.regions or 0} regions, {pd.leaders or 0} leaders"
-        lines.append(f"{name}: {pd.available or '?'} free of {pd.capacity or '?'}, {held}, {pd.state or 'unknown'}")
+        holdings = f"{pd.regions or 0} regions, {pd.leaders or 0} leaders"
+        lines.append(f"{name}: {pd.available or '?'} free of {pd.capacity or '?'}, {holdings}, {pd.state or 'unknown'}")
         size = parse_size(pd.capacity)
         free = parse_size(pd.available)
         if size is not None and free is not None:
             sizes.append(size)
-            used += max(0.0, size - free)
+            used_bytes += max(0.0, size - free)
     if len(sizes) > 1:
         remaining_size = sum(sizes) - max(sizes)  # the worst case is the loss of the largest store
-        share = f"{used / remaining_size:.0%}" if remaining_size > 0 else "more than all"
+        share = f"{used_bytes / remaining_size:.0%}" if remaining_size > 0 else "more than all"
         lines.append(f"Without the largest store, the data would need {share} of the others' space.")
     return "\n".join(lines) or "PD has not reported any store yet."
 
@@ -55,10 +55,12 @@ async def describe_status(context: ChatContext, _: ChatRequest) -> str:
     if view.starting:
         return f"{view.project}: waiting for {view.starting}"
     stores, members = (evaluate_components(view.cluster, role) for role in (Role.STORE, Role.PD))
-    well = f"{sum(h.well for h in stores)} of {len(stores)} stores and {sum(h.well for h in members)} of {len(members)}"
+    health_text = (
+        f"{sum(h.well for h in stores)} of {len(stores)} stores and {sum(h.well for h in members)} of {len(members)}"
+    )
     lines = [
         f"{view.project} ({view.mode.value}): {view.level.value}",
-        f"{well} PD members are healthy; PD leader {view.cluster.leader or 'unknown'}",
+        f"{health_text} PD members are healthy; PD leader {view.cluster.leader or 'unknown'}",
         *list_reasons(view.cluster, view.incidents)[:MAX_ENTRIES],
         *list_notes(view.cluster)[:MAX_ENTRIES],
     ]
@@ -80,24 +82,26 @@ async def list_incidents(context: ChatContext, _: ChatRequest) -> str:
         tickets = await context.session.lookups.tickets.list_tickets()
     except UnavailableError as error:
         return "\n".join([*lines, str(error)])
-    unresolved = [t for t in tickets if t.state.value != "resolved"]
-    lines += [_format_ticket(t) for t in unresolved[:MAX_ENTRIES]]
-    if len(unresolved) > MAX_ENTRIES:
-        lines.append(f"and {len(unresolved) - MAX_ENTRIES} more tickets")
+    unresolved_tickets = [t for t in tickets if t.state.value != "resolved"]
+    lines += [_format_ticket(t) for t in unresolved_tickets[:MAX_ENTRIES]]
+    if len(unresolved_tickets) > MAX_ENTRIES:
+        lines.append(f"and {len(unresolved_tickets) - MAX_ENTRIES} more tickets")
     return "\n".join(lines)
 
 
 async def diagnose_incident(context: ChatContext, request: ChatRequest) -> str:
     """Diagnose an incident: for an operator like the key `d`, by the model if there is one; for others by the rules."""
     view = context.session.view()
-    chosen = [i for i in view.incidents if request.text in (i.id, i.component)]
-    if request.text and not chosen:
+    chosen_incidents = [i for i in view.incidents if request.text in (i.id, i.component)]
+    if request.text and not chosen_incidents:
         return "There is no incident of that name; `incidents` lists them."
     if not request.operator:
-        diagnoses = [view.verdicts[i.id] for i in chosen or list_open(view.incidents) if i.id in view.verdicts]
+        diagnoses = [
+            view.verdicts[i.id] for i in chosen_incidents or list_open(view.incidents) if i.id in view.verdicts
+        ]
         return _format_diagnosis("rules", diagnoses[-1]) if diagnoses else "No open incidents."
     earlier_run = view.diagnosis
-    message = context.session.diagnose(chosen[-1].id if chosen else "")
+    message = context.session.diagnose(chosen_incidents[-1].id if chosen_incidents else "")
     if not view.incidents:
         return message
     for _ in range(round(MAX_MODEL_WAIT_S / CHECK_PERIOD_S)):
@@ -131,25 +135,26 @@ async def answer_question(context: ChatContext, request: ChatRequest) -> str:
         if len(lines) >= 4 or len(word) < 4:
             break
         try:
-            found = await context.session.lookups.search.find(word)
+            results = await context.session.lookups.search.find(word)
         except UnavailableError:
             continue
-        if found and len(found) <= 2 * MAX_ENTRIES:
-            lines += [_format_result(f) for f in found if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION)][:3]
+        if results and len(results) <= 2 * MAX_ENTRIES:
+            lines += [_format_result(f) for f in results if f.where not in (FoundIn.AUDIT, FoundIn.QUESTION)][:3]
     return "\n".join(dict.fromkeys(lines)) or "No answer was found; try `search` with single words."
 
 
 async def search_texts(context: ChatContext, request: ChatRequest) -> str:
     """List the texts that contain all of the words; the audit log is searched for operators only."""
     try:
-        found = await context.session.lookups.search.find(request.text)
+        results = await context.session.lookups.search.find(request.text)
     except UnavailableError as error:
         return str(error)
-    found = tuple(f for f in found if f.where is not FoundIn.QUESTION)  # an answer may quote a local file
-    found = tuple(f for f in found if request.operator or f.where is not FoundIn.AUDIT)
-    more = [f"and {len(found) - MAX_ENTRIES} more"] if len(found) > MAX_ENTRIES else []
+    results = tuple(f for f in results if f.where is not FoundIn.QUESTION)  # an answer may quote a local file
+    results = tuple(f for f in results if request.operator or f.where is not FoundIn.AUDIT)
+    more_lines = [f"and {len(results) - MAX_ENTRIES} more"] if len(results) > MAX_ENTRIES else []
     return (
-        "\n".join([*(_format_result(f) for f in found[:MAX_ENTRIES]), *more]) or "No text contains all of these words."
+        "\n".join([*(_format_result(f) for f in results[:MAX_ENTRIES]), *more_lines])
+        or "No text contains all of these words."
     )
 
 
@@ -158,18 +163,18 @@ async def explain_fault(context: ChatContext, request: ChatRequest) -> str:
     if not request.text:
         return f"{describe_parts(context.session.view())}\n\n`docs NAME` explains a fault or a failure scenario."
     try:
-        found = await context.session.lookups.search.find(request.text)
+        results = await context.session.lookups.search.find(request.text)
     except UnavailableError:
-        found = ()
-    texts = [f for f in found if f.where in DOCUMENTED_KINDS]
+        results = ()
+    texts = [f for f in results if f.where in DOCUMENTED_KINDS]
     if not texts:
         return "No fault or scenario contains these words."
     best = next((f for f in texts if f.name == request.text), texts[0])
-    others = ", ".join(f.name for f in texts if f is not best)[:300]
+    other_names = ", ".join(f.name for f in texts if f is not best)[:300]
     lines = [
         best.title,
         *await context.session.lookups.search.read_result(best),
-        f"See also: {others}" if others else "",
+        f"See also: {other_names}" if other_names else "",
     ]
     return "\n".join(line for line in lines if line)
 

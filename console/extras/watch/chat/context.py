@@ -51,9 +51,9 @@ class LateAnswers:
         done, _ = await asyncio.wait({work}, timeout=self._max_immediate_s)
         if done:
             return work.result()
-        late = asyncio.create_task(_deliver_late(work, deliver))
-        self._late_tasks.add(late)
-        late.add_done_callback(self._late_tasks.discard)
+        late_task = asyncio.create_task(_deliver_late(work, deliver))
+        self._late_tasks.add(late_task)
+        late_task.add_done_callback(self._late_tasks.discard)
         return None
 
     async def close(self) -> None:

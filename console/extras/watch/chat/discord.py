@@ -73,9 +73,13 @@ class Discord:
         text = " ".join(clean_line(o.get("value", ""), 500) for o in options)
         ids = {person, *(str(r) for r in read_list(member.get("roles")))}
         operator = bool(ids & set(self._settings.operators) - {""})
-        who = f"discord:{clean_line(person, 30)}"
+        sender = f"discord:{clean_line(person, 30)}"
         return ChatRequest(
-            clean_line(data.get("name", ""), 32), text.strip(), who, clean_line(user.get("username", "?"), 60), operator
+            clean_line(data.get("name", ""), 32),
+            text.strip(),
+            sender,
+            clean_line(user.get("username", "?"), 60),
+            operator,
         )
 
     async def _run_command(self, interaction: Mapping[str, Any], request: ChatRequest) -> Reply:
@@ -144,7 +148,7 @@ def build_registration(commands: Mapping[str, SlashCommand]) -> list[dict[str, A
 def register_commands(settings: Settings, token: str, commands: Mapping[str, SlashCommand]) -> int:
     """Replace the bot's commands on its server by these, and return their number. Blocks. Raises ApiError."""
     url = f"{settings.api}/applications/{settings.application}/guilds/{settings.guild}/commands"
-    registered = call_api(
+    registered_commands = call_api(
         "PUT", url, build_registration(commands), {**REQUEST_HEADERS, "Authorization": f"Bot {token}"}
     )
-    return len(read_list(registered))
+    return len(read_list(registered_commands))

@@ -41,10 +41,10 @@ class Slack:
         """Handle one request. Raises ForbiddenError, and ValueError if the body is not a form."""
         lowercase_headers = lower_header_names(headers)
         stamp = lowercase_headers.get("x-slack-request-timestamp", "")
-        given = lowercase_headers.get("x-slack-signature", "")
-        check_hmac(self._secret, f"v0:{stamp}:".encode() + body, given.removeprefix("v0="))
+        given_signature = lowercase_headers.get("x-slack-signature", "")
+        check_hmac(self._secret, f"v0:{stamp}:".encode() + body, given_signature.removeprefix("v0="))
         check_time(stamp)
-        self._request_memory.check_new(given)
+        self._request_memory.check_new(given_signature)
         form = {k: v[0] for k, v in parse_qs(body.decode("utf-8", "replace"), max_num_fields=MAX_FORM_FIELDS).items()}
         if form.get("ssl_check"):
             return Reply()
@@ -59,9 +59,9 @@ class Slack:
             name, _, text = text.partition(" ")
         person = form.get("user_id", "")
         operator = bool(person) and person in self._settings.operators
-        who = f"slack:{clean_line(person, 30)}"
+        sender = f"slack:{clean_line(person, 30)}"
         return ChatRequest(
-            name.lower() or "status", text.strip(), who, clean_line(form.get("user_name", "?"), 60), operator
+            name.lower() or "status", text.strip(), sender, clean_line(form.get("user_name", "?"), 60), operator
         )
 
     async def _send_answer(self, url: str, text: str) -> None:

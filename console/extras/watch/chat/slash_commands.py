@@ -48,11 +48,11 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
         ):
             return "This code is wrong or older than a minute. Send `revert` without a code for a new one."
         return await context.actions.revert_all()
-    injected = await context.actions.list_injected()
+    injections = await context.actions.list_injected()
     code = secrets.token_hex(3)
     context.revert_codes[request.who] = (code, time.monotonic() + CODE_LIFETIME_S)
     injected_lines = (
-        "\n".join(f"  {clean_line(i, 200)}" for i in injected) or "  no known fault; leftovers will be searched for"
+        "\n".join(f"  {clean_line(i, 200)}" for i in injections) or "  no known fault; leftovers will be searched for"
     )
     return (
         f"This reverts, on every cluster of this console:\n{injected_lines}\n"
@@ -178,7 +178,7 @@ class SlashCommands:
 
 def build_commands(topics: Mapping[str, str]) -> dict[str, SlashCommand]:
     """Return all commands by name, including the advisor's topics with their descriptions."""
-    found = {c.name: c for c in _BUILT_IN_COMMANDS}
+    commands_by_name = {c.name: c for c in _BUILT_IN_COMMANDS}
     for name, text in topics.items():
-        found.setdefault(name, SlashCommand(name, text, answers.answer_question, "question"))
-    return found
+        commands_by_name.setdefault(name, SlashCommand(name, text, answers.answer_question, "question"))
+    return commands_by_name

@@ -51,8 +51,8 @@ def prepare_text(text: str) -> str:
 
 def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> str:
     """Open an issue and return its address. Blocks. Raises ApiError."""
-    given = {"title": clean_line(title, 250), "body": prepare_text(body)}
-    answer = read_mapping(ask_github(settings, token, "POST", "issues", given))
+    issue = {"title": clean_line(title, 250), "body": prepare_text(body)}
+    answer = read_mapping(ask_github(settings, token, "POST", "issues", issue))
     issue_url = clean_line(answer.get("html_url") or "", 300)
     if not issue_url:
         raise ApiError("the answer has no address of the issue")

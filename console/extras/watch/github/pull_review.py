@@ -105,13 +105,16 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     if answer.get("encoding") == "none" or "content" not in answer:
         raise ValueError("GitHub sent no content, as for a file of more than 1 MB")
     text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
-    kind, found, checked = check_material(AttachedFile(name, text))
+    kind, weaknesses, checked = check_material(AttachedFile(name, text))
     if kind not in REVIEWED_KINDS:
         return
     change = f"--- a/{name}\n+++ b/{name}\n{file.get('patch') or ''}\n"
-    known = {(w.what, w.gravity) for w in found}
-    found = [*found, *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known)]
-    yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(found, checked)}"
+    known_weaknesses = {(w.what, w.gravity) for w in weaknesses}
+    weaknesses = [
+        *weaknesses,
+        *(w for w in diff_file.find_weaknesses(change) if (w.what, w.gravity) not in known_weaknesses),
+    ]
+    yield f"{_format_name(file)}, {kind}:\n{format_weaknesses(weaknesses, checked)}"
     if kind == COMPOSE_KIND and (plan := diff_file.format_plan(change)):
         yield plan
 
@@ -119,11 +122,13 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
 def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text: str) -> Any:
     """Change the console's comment on the pull request, or add it."""
     comments = f"issues/{pull.number}/comments"
-    earlier = list_items(settings, token, comments)
-    own = next((parse_whole(c.get("id")) for c in earlier if str(c.get("body", "")).startswith(COMMENT_MARK)), None)
-    if own:
+    earlier_comments = list_items(settings, token, comments)
+    own_comment_id = next(
+        (parse_whole(c.get("id")) for c in earlier_comments if str(c.get("body", "")).startswith(COMMENT_MARK)), None
+    )
+    if own_comment_id:
         try:
-            return ask_github(settings, token, "PATCH", f"issues/comments/{own}", {"body": text})
+            return ask_github(settings, token, "PATCH", f"issues/comments/{own_comment_id}", {"body": text})
         except ApiError as error:
             if error.status not in (403, 404):  # somebody else's, who copied the mark
                 raise

@@ -81,7 +81,7 @@ def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
         now: Unix seconds.
     """
     repository = _read_repository(body)
-    who = clean_line(read_mapping(body.get("sender")).get("login") or "", 60)
+    sender = clean_line(read_mapping(body.get("sender")).get("login") or "", 60)
     for key, read in (
         ("pull_request", _read_pull_request),
         ("workflow_run", _read_workflow),
@@ -89,16 +89,16 @@ def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
         ("commits", _read_push),
     ):
         if repository and key in body:
-            found = read(body)
-            if found is None:
+            description = read(body)
+            if description is None:
                 return None
-            text, at, url = found
+            text, at, url = description
             return RepositoryEvent(
                 _parse_time(at, now),
                 repository,
                 _KIND_BY_KEY[key],
                 clean_line(text, MAX_TEXT_LENGTH),
-                who,
+                sender,
                 _clean_url(url),
             )
     return None
@@ -113,8 +113,8 @@ def _read_pull_request(body: Mapping[str, Any]) -> EventDetails | None:
     action = body.get("action")
     if action not in _PULL_REQUEST_ACTIONS:
         return None
-    done = "merged" if pull.get("merged") else str(action).replace("_", " ")
-    text = f"pull request #{pull.get('number')} {done}: {pull.get('title')}"
+    action_text = "merged" if pull.get("merged") else str(action).replace("_", " ")
+    text = f"pull request #{pull.get('number')} {action_text}: {pull.get('title')}"
     return text, pull.get("merged_at") or pull.get("updated_at"), pull.get("html_url")
 
 
@@ -125,9 +125,9 @@ def _read_push(body: Mapping[str, Any]) -> EventDetails | None:
     head = read_mapping(body.get("head_commit"))
     commits = read_list(body.get("commits"))
     first = (str(head.get("message") or "").splitlines() or [""])[0]
-    many = pluralize(len(commits), "commit")
+    commit_count = pluralize(len(commits), "commit")
     # GitHub does not say when a push happened, and its commits may be old: assume that it happened now.
-    return f"{many} to {branch}: {first}", None, body.get("compare")
+    return f"{commit_count} to {branch}: {first}", None, body.get("compare")
 
 
 def _read_release(body: Mapping[str, Any]) -> EventDetails | None:

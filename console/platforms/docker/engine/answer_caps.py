@@ -92,11 +92,11 @@ def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> by
 
 def split_lines(pieces: Iterable[bytes], max_bytes: int = caps.MAX_LINE_LENGTH) -> Iterator[bytes]:
     """Yield the lines of a stream as they end, each cut after `max_bytes`."""
-    kept = b""
+    partial_line = b""
     rest = b""
     for piece in pieces:
         *whole, rest = piece.split(b"\n")
         for line in whole:
-            yield (kept + line[:max_bytes])[:max_bytes]
-            kept = b""
-        kept = (kept + rest[:max_bytes])[:max_bytes]
+            yield (partial_line + line[:max_bytes])[:max_bytes]
+            partial_line = b""
+        partial_line = (partial_line + rest[:max_bytes])[:max_bytes]

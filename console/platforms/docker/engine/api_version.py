@@ -24,7 +24,7 @@ def choose_version(version_answer: Mapping[str, Any]) -> str:
     fields.
     """
     newest = _parse_version(version_answer.get("ApiVersion"))
-    least = _parse_version(version_answer.get("MinAPIVersion"))
+    min_version = _parse_version(version_answer.get("MinAPIVersion"))
     if newest is None:
         raise EngineError("this is no Docker engine: it does not say which API version it speaks", 400)
     if newest < OLDEST_API:
@@ -34,7 +34,7 @@ def choose_version(version_answer: Mapping[str, Any]) -> str:
             "Docker 19.03 or newer",
             400,
         )
-    return _format_version(max(min(newest, NEWEST_TESTED_API), least or OLDEST_API))
+    return _format_version(max(min(newest, NEWEST_TESTED_API), min_version or OLDEST_API))
 
 
 def _format_engine_name(version_answer: Mapping[str, Any]) -> str:

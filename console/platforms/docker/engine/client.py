@@ -170,8 +170,8 @@ class Engine:
     async def list_containers(self, labels: dict[str, str | None] | None = None) -> list[dict[str, Any]]:
         """Return all containers, running or not, with these labels (`None`: any value), as `GET /containers/json`
         does."""
-        wanted = [k if v is None else f"{k}={v}" for k, v in (labels or {}).items()]
-        filters = {"label": wanted} if wanted else {}
+        label_filters = [k if v is None else f"{k}={v}" for k, v in (labels or {}).items()]
+        filters = {"label": label_filters} if label_filters else {}
         return await self._call(
             "list containers", lambda api: [{"Id": r["Id"], **r} for r in api.containers(all=True, filters=filters)]
         )
@@ -198,11 +198,11 @@ class Engine:
             samples = ((c, _read_sample(api, c)) for c in containers)
             return {c: sample for c, sample in samples if sample is not None}
 
-        within = self.deadline_s + len(containers)  # a slow engine needs most of a second for each
+        timeout_s = self.deadline_s + len(containers)  # a slow engine needs most of a second for each
         if self._statistics is not None and _is_api_at_least(self._api_version, ONE_SHOT_API) and not self._closed:
-            found = {c: await self._statistics.read_sample(self._api_version, c, within) for c in containers}
+            found = {c: await self._statistics.read_sample(self._api_version, c, timeout_s) for c in containers}
             return {c: sample for c, sample in found.items() if sample is not None}
-        return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=within)
+        return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=timeout_s)
 
     async def read_log_tail(self, container: str, lines: int = 200, *, with_times: bool = False) -> str:
         """Return the last lines of a container's output, both streams, with undecodable bytes replaced."""
@@ -217,12 +217,12 @@ class Engine:
         until = time.monotonic() + self.deadline_s
 
         def read(api: docker.APIClient) -> bytes:
-            kept = b""
+            kept_bytes = b""
             for piece in api.get_archive(container, path, chunk_size=caps.ENGINE_PIECE.most_bytes)[0]:
                 if time.monotonic() > until:
                     raise EngineError(f"{path} is too long")
-                kept = (kept + piece)[-size:]
-            return kept
+                kept_bytes = (kept_bytes + piece)[-size:]
+            return kept_bytes
 
         raw = await self._call(f"archive {shorten_id(container)}", read)
         # Zeroes end the head of the archive, and fill it up after the file.
@@ -385,13 +385,13 @@ class Engine:
         """Run a command in a running container. Returns its exit code and output."""
 
         def work(api: docker.APIClient) -> tuple[int, str]:
-            made = api.exec_create(container, command)["Id"]
-            stream = api.exec_start(made, stream=True)
+            exec_id = api.exec_create(container, command)["Id"]
+            stream = api.exec_start(exec_id, stream=True)
             try:  # the SDK's own iterator takes a broken connection for the end of the output
                 output = collect_output(stream._stream, caps.COMMAND_OUTPUT, EXECUTE_TIMEOUT_S)
             finally:
                 stream._response.close()
-            return _wait_for_exit_code(api, made), output.decode("utf-8", "replace")
+            return _wait_for_exit_code(api, exec_id), output.decode("utf-8", "replace")
 
         return await self._call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
 

@@ -88,10 +88,13 @@ async def run_compose(
 
 def _build_environment(project: str, console_data: Path | None) -> dict[str, str]:
     """Return the environment with the variables that the file needs; existing values stay."""
-    known = {"OBSERVABILITY": str(PACKAGE_FOLDER / "extras/watch/observability"), "COMPOSE_PROJECT_NAME": project}
+    known_variables = {
+        "OBSERVABILITY": str(PACKAGE_FOLDER / "extras/watch/observability"),
+        "COMPOSE_PROJECT_NAME": project,
+    }
     if console_data is not None:
-        known["CONSOLE_DATA"] = str(console_data)
-    return {**known, **os.environ}
+        known_variables["CONSOLE_DATA"] = str(console_data)
+    return {**known_variables, **os.environ}
 
 
 def _find_verb(arguments: Sequence[str]) -> str:
@@ -107,10 +110,12 @@ def _describe_cause(tail: Sequence[str]) -> str:
     services: dict[str, list[str]] = {}
     for line in tail:
         if _ERROR_WORDS.search(line) and not _WITHOUT_CAUSE.search(line):
-            where = _SERVICE_PREFIX.match(line.strip())
-            why = _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", line.strip()))
-            services.setdefault(why, []).extend(dict.fromkeys([where[1]] if where and where[1] else []))
-    causes = [f"{', '.join(sorted(set(named)))}: {why}" if named else why for why, named in services.items()][
+            service_match = _SERVICE_PREFIX.match(line.strip())
+            reason = _ENGINE_PREFIXES.sub("", _SERVICE_PREFIX.sub("", line.strip()))
+            services.setdefault(reason, []).extend(
+                dict.fromkeys([service_match[1]] if service_match and service_match[1] else [])
+            )
+    causes = [f"{', '.join(sorted(set(named)))}: {reason}" if named else reason for reason, named in services.items()][
         -MAX_CAUSES:
     ]
     sentence = " | ".join(causes) or (tail[-1].strip() if tail else "no output")

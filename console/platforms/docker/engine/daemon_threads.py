@@ -15,15 +15,15 @@ MAX_WAITING_ITEMS = 2000  # items read but not yet taken; then the thread waits
 async def run_in_thread(name: str, work: Callable[[], T]) -> T:
     """Return the result of blocking work, done in a thread of this name. Raises what the work raises."""
     loop = asyncio.get_running_loop()
-    done: asyncio.Future[T] = loop.create_future()
+    future: asyncio.Future[T] = loop.create_future()
 
     def deliver(result: T | None, error: BaseException | None) -> None:
-        if done.done():
+        if future.done():
             return
         if error is not None:
-            done.set_exception(error)
+            future.set_exception(error)
         else:
-            done.set_result(result)  # type: ignore[arg-type] # None only where T is None
+            future.set_result(result)  # type: ignore[arg-type] # None only where T is None
 
     def run() -> None:
         result = None
@@ -38,7 +38,7 @@ async def run_in_thread(name: str, work: Callable[[], T]) -> T:
             return  # the loop is closed, so nobody waits for the result
 
     threading.Thread(target=run, name=name, daemon=True).start()
-    return await done
+    return await future
 
 
 async def iterate_in_thread(

@@ -55,20 +55,20 @@ _HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<place>\S+)", re.
 def find_endpoints(address: str | None = None) -> tuple[EngineEndpoint, ...]:
     """Return the engine that an address names, or the several engines. Raises EngineError, as `find_endpoint` does."""
     words = (address or "").split()
-    named = [_HOST_NAME.fullmatch(word) for word in words]
-    if not any(named):
+    name_matches = [_HOST_NAME.fullmatch(word) for word in words]
+    if not any(name_matches):
         return (find_endpoint(address),)
-    found: dict[str, EngineEndpoint] = {}
-    for word, match in zip(words, named, strict=True):
+    endpoints: dict[str, EngineEndpoint] = {}
+    for word, match in zip(words, name_matches, strict=True):
         if match is None:
             raise EngineError(f"{word[:80]!r} must have the form NAME=CONTEXT or NAME=ADDRESS, with a short plain name")
         host = match["host"]
         place = match["place"]
-        if host in found:
+        if host in endpoints:
             raise EngineError(f"two engines have the name {host}")
         endpoint = find_endpoint(place) if "://" in place else _find_in_context(place)
-        found[host] = replace(endpoint, host=host, source=f"engine {host}", deadline_s=_read_deadline())
-    return tuple(found.values())
+        endpoints[host] = replace(endpoint, host=host, source=f"engine {host}", deadline_s=_read_deadline())
+    return tuple(endpoints.values())
 
 
 def format_addresses(endpoints: Iterable[EngineEndpoint]) -> str:
@@ -86,12 +86,12 @@ def find_endpoint(host: str | None = None) -> EngineEndpoint:
 
 
 def _read_deadline() -> float:
-    given = os.environ.get(DEADLINE_VARIABLE, "").strip()
-    if not given:
+    given_value = os.environ.get(DEADLINE_VARIABLE, "").strip()
+    if not given_value:
         return DEADLINE_S
-    if not (given.isascii() and given.isdecimal() and int(given[:9])):
-        raise EngineError(f"{DEADLINE_VARIABLE} must be a whole number of seconds, 1 or more, not {given[:40]!r}")
-    return min(float(given[:9]), MAX_DEADLINE_S)
+    if not (given_value.isascii() and given_value.isdecimal() and int(given_value[:9])):
+        raise EngineError(f"{DEADLINE_VARIABLE} must be a whole number of seconds, 1 or more, not {given_value[:40]!r}")
+    return min(float(given_value[:9]), MAX_DEADLINE_S)
 
 
 def _find_address(host: str | None) -> EngineEndpoint:
@@ -166,10 +166,10 @@ def _find_tls(url: str) -> Any:
         if _has_config():
             from .sdk import ContextAPI
 
-            named = (c for c in ContextAPI.contexts() if str(c.Host) == url)
-            known = next((tls for c in named if (tls := _read_context_tls(c)) is not None), None)
-            if known is not None:
-                return known
+            contexts = (c for c in ContextAPI.contexts() if str(c.Host) == url)
+            known_tls = next((tls for c in contexts if (tls := _read_context_tls(c)) is not None), None)
+            if known_tls is not None:
+                return known_tls
         return kwargs_from_env().get("tls") or None
     except (DockerException, OSError, ValueError) as error:
         raise EngineError(f"the certificates for {url} cannot be read: {error}") from error

@@ -80,13 +80,13 @@ def parse_container(inspected: Mapping[str, Any], where: EngineEndpoint) -> Inst
         networks=networks,
         limits={k: _parse_int(host.get(k)) for k in _LIMIT_NAMES},
         published=(
-            published := _list_published_ports(read_mapping(settings.get("Ports")), where)
+            published_ports := _list_published_ports(read_mapping(settings.get("Ports")), where)
             or _list_host_ports(host, where, command)
         ),
         own_addresses=()
         if where.remote
         else tuple(a for n in networks.values() if (a := _parse_ip(n.get("IPAddress")))),
-        addresses=_list_addresses(inspected, (service, name), networks, published, command),
+        addresses=_list_addresses(inspected, (service, name), networks, published_ports, command),
         extra_hosts=dict(str(line).partition(":")[::2] for line in read_list(host.get("ExtraHosts"))),
     )
 
@@ -101,8 +101,8 @@ def _normalize_state(status: str) -> str:
 
 def _find_role(service: str, image: str, command: Sequence[str]) -> Role:
     """Return the role by the service's name, which an operator chose, else by the program that runs."""
-    named = guess_role(service)
-    return named if named is not Role.OTHER else find_program_role(image, command)
+    named_role = guess_role(service)
+    return named_role if named_role is not Role.OTHER else find_program_role(image, command)
 
 
 def _read_command(inspected: Mapping[str, Any], config: Mapping[str, Any]) -> tuple[str, ...]:
@@ -123,17 +123,21 @@ def _list_addresses(
 ) -> tuple[str, ...]:
     """Return everything that may refer to this container: names, aliases and own addresses in its networks, the
     addresses on its command line, and its published ports on this host."""
-    found = [*names, str(read_mapping(inspected.get("Config")).get("Hostname", "")), str(inspected.get("Id", ""))[:12]]
-    found.append(read_pd_name(command))
+    all_names = [
+        *names,
+        str(read_mapping(inspected.get("Config")).get("Hostname", "")),
+        str(inspected.get("Id", ""))[:12],
+    ]
+    all_names.append(read_pd_name(command))
     hosts = {"127.0.0.1", "localhost"}
     for network in networks.values():
-        found += [str(a) for key in ("Aliases", "DNSNames") for a in read_list(network.get(key))]
-        found += [_parse_ip(network.get(key)) for key in ("IPAddress", "GlobalIPv6Address")]
+        all_names += [str(a) for key in ("Aliases", "DNSNames") for a in read_list(network.get(key))]
+        all_names += [_parse_ip(network.get(key)) for key in ("IPAddress", "GlobalIPv6Address")]
         if gateway := _parse_ip(network.get("Gateway")):
             hosts.add(gateway)
     for host, port in published.values():
-        found += [join_address(h, port) for h in sorted({host, *hosts})]
-    return tuple(dict.fromkeys(a for a in (*found, *list_advertised_addresses(command)) if a))
+        all_names += [join_address(h, port) for h in sorted({host, *hosts})]
+    return tuple(dict.fromkeys(a for a in (*all_names, *list_advertised_addresses(command)) if a))
 
 
 def _parse_ip(value: Any) -> str:

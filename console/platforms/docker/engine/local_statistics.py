@@ -27,7 +27,7 @@ class LocalStatistics:
     async def read_sample(self, version: str, container: str, deadline_s: float) -> dict[str, Any] | None:
         """Return the statistics of a container, or None if it is gone or does not run. Raises EngineError."""
         url = f"http://engine/v{version}/containers/{quote(container, safe='')}/stats?stream=false&one-shot=true"
-        what = f"stats {shorten_id(container)}"
+        operation = f"stats {shorten_id(container)}"
         try:
             async with (
                 asyncio.timeout(deadline_s),
@@ -38,13 +38,13 @@ class LocalStatistics:
                 return None
             answer = dict(json_text.decode_json(content, caps.ENGINE_ANSWER))
         except (HttpError, TimeoutError) as error:
-            raise EngineError(f"{what}: {str(error) or 'no answer in time'}", retryable=True) from error
+            raise EngineError(f"{operation}: {str(error) or 'no answer in time'}", retryable=True) from error
         except caps.ExcessError as error:
-            raise EngineError(f"{what}: an answer of {error}") from error
+            raise EngineError(f"{operation}: an answer of {error}") from error
         except (ValueError, TypeError) as error:
-            raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
+            raise EngineError(f"{operation}: the engine gave an unexpected answer ({type(error).__name__})") from error
         if response.status_code != 200:
-            raise EngineError(f"{what}: {answer.get('message', response.status_code)}", response.status_code)
+            raise EngineError(f"{operation}: {answer.get('message', response.status_code)}", response.status_code)
         return answer
 
     async def close(self) -> None:

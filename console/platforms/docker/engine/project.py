@@ -77,11 +77,11 @@ class ComposeProject:
         Returns the containers of all hosts with their component names: an engine that does not answer changes no name.
         """
         self._containers[host] = list(containers)
-        named = name_components((c for found in self._containers.values() for c in found), self.mapping)
-        self._names.update((c.id, (c.host, c.service)) for c in named)
+        named_containers = name_components((c for found in self._containers.values() for c in found), self.mapping)
+        self._names.update((c.id, (c.host, c.service)) for c in named_containers)
         if self._members:
-            self.hidden |= {c.service for c in named if c.role is Role.PD and c.service not in self._members}
-        return [c for c in named if c.service not in self.hidden]
+            self.hidden |= {c.service for c in named_containers if c.role is Role.PD and c.service not in self._members}
+        return [c for c in named_containers if c.service not in self.hidden]
 
     async def may_have_several_clusters(self) -> bool:
         """Return False if the command lines show at little cost that all PD members form one cluster."""
@@ -97,29 +97,29 @@ class ComposeProject:
         Raises EngineError if an engine does not answer; with `reachable` its containers are left out instead.
         """
         answers = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
-        named = []
-        away = []
+        named_containers = []
+        unreachable_hosts = []
         for host, answer in zip(self.engines, answers, strict=True):
             if isinstance(answer, EngineError):
-                away.append((host, answer))
+                unreachable_hosts.append((host, answer))
             elif isinstance(answer, BaseException):
                 raise answer
             else:
-                named = self.adopt(host, answer)
-        if away and (len(away) == len(self.engines) or not reachable):
-            raise away[0][1]
-        return [c for c in named if c.host not in dict(away)]
+                named_containers = self.adopt(host, answer)
+        if unreachable_hosts and (len(unreachable_hosts) == len(self.engines) or not reachable):
+            raise unreachable_hosts[0][1]
+        return [c for c in named_containers if c.host not in dict(unreachable_hosts)]
 
     async def _list_host(self, host: str) -> list[InstanceFacts]:
         engine = self.engines[host]
         rows = await list_project_containers(engine, self.name, self.mapping)
-        found = await asyncio.gather(*(inspect_container(engine, str(r["Id"])) for r in rows))
-        return [c for c in found if c is not None]  # one that vanished meanwhile is left out
+        results = await asyncio.gather(*(inspect_container(engine, str(r["Id"])) for r in rows))
+        return [c for c in results if c is not None]  # one that vanished meanwhile is left out
 
     async def inspect_container(self, container: str, engine: Engine | None = None) -> InstanceFacts | None:
         """Return the present state of one container with its component name, or None if it does not exist."""
-        found = await inspect_container(engine or self.find_engine(container), container)
-        return None if found is None else replace(found, service=self._names.get(found.id, ("", found.service))[1])
+        facts = await inspect_container(engine or self.find_engine(container), container)
+        return None if facts is None else replace(facts, service=self._names.get(facts.id, ("", facts.service))[1])
 
     def has_listed(self, container: str) -> bool:
         """Return whether an engine has listed the container."""
@@ -174,22 +174,26 @@ async def find_projects(engine: Engine, mapping: ComponentMap = NO_MAP) -> dict[
 
     Raises EngineError.
     """
-    allowed: dict[str, bool] = {}
+    is_allowed_by_project: dict[str, bool] = {}
     for row in await engine.list_containers():
         labels = _read_labels(row)
         if HELPER_LABEL in labels or row.get("State") == "removing" or _find_role(row, mapping) not in VOTING_ROLES:
             continue
         name = str(labels.get(PROJECT_LABEL) or NO_COMPOSE_PROJECT)
-        allowed[name] = allowed.get(name, False) or str(labels.get(ALLOW_LABEL, "")).lower() == "true"
-    return allowed
+        is_allowed_by_project[name] = (
+            is_allowed_by_project.get(name, False) or str(labels.get(ALLOW_LABEL, "")).lower() == "true"
+        )
+    return is_allowed_by_project
 
 
 def name_components(containers: Iterable[InstanceFacts], mapping: ComponentMap = NO_MAP) -> list[InstanceFacts]:
     """Return the containers sorted, each with a unique component name and the roles and addresses of the settings."""
     current = _drop_replaced(containers)
     services = Counter(b.service for b in current)
-    named = [b if services[b.service] == 1 else replace(b, service=_choose_name(b, current)) for b in current]
-    return sorted((_apply_map(b, mapping) for b in named), key=lambda b: natural_sort_key(b.service))
+    named_containers = [
+        b if services[b.service] == 1 else replace(b, service=_choose_name(b, current)) for b in current
+    ]
+    return sorted((_apply_map(b, mapping) for b in named_containers), key=lambda b: natural_sort_key(b.service))
 
 
 def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
@@ -201,8 +205,11 @@ def _drop_replaced(containers: Iterable[InstanceFacts]) -> list[InstanceFacts]:
     newest: dict[tuple[str, str], InstanceFacts] = {}
     for container in containers:
         name = container.host, _RECREATED_PREFIX.sub("", container.name)
-        other = newest.get(name)
-        if other is None or (container.running, container.started_at) > (other.running, other.started_at):
+        other_container = newest.get(name)
+        if other_container is None or (container.running, container.started_at) > (
+            other_container.running,
+            other_container.started_at,
+        ):
             newest[name] = container
     return list(newest.values())
 
@@ -211,8 +218,11 @@ def _choose_name(container: InstanceFacts, containers: Sequence[InstanceFacts]) 
     """Return a unique name among containers of one service: by Compose's number, else by the container's name."""
     siblings = [b for b in containers if b.service == container.service]
     if len({b.host for b in siblings}) > 1:
-        here = [b for b in siblings if b.host == container.host]
-        return f"{container.host}/{_choose_name(container, here) if len(here) > 1 else container.service}"
+        host_siblings = [b for b in siblings if b.host == container.host]
+        return (
+            f"{container.host}/"
+            f"{_choose_name(container, host_siblings) if len(host_siblings) > 1 else container.service}"
+        )
     for name in (_build_numbered_name, lambda b: extract_service_name(b.name)):
         names = [name(b) for b in siblings]
         if len(set(names)) == len(names) and "" not in names:

@@ -89,11 +89,11 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
             await pd_admin.ask(lab, "DELETE", f"/store/{number}?force")
 
     async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
-        listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        gone = "the second store is still there" if listed else "the second store is gone"
-        more = await self._list_accepted_twins(lab, undo)
-        known = f"PD also lists store {more[0]} at {undo['address']}" if more else "PD knows one store there"
-        return [Check(not listed, gone, final=not listed), Check(not more, known, final=not more)]
+        helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
+        store_text = "the second store is still there" if helpers else "the second store is gone"
+        twins = await self._list_accepted_twins(lab, undo)
+        pd_text = f"PD also lists store {twins[0]} at {undo['address']}" if twins else "PD knows one store there"
+        return [Check(not helpers, store_text, final=not helpers), Check(not twins, pd_text, final=not twins)]
 
     def describe_revert(self, undo: TwinUndo) -> str:
         return f"docker rm -f {build_helper_name(undo['id'], TWIN_ROLE)}"
@@ -141,9 +141,13 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
         await canary.remove(access)
 
     async def verify(self, lab: DockerLab, undo: MarkedUndo) -> list[Check]:
-        left = await self._count_records(lab, undo)
-        sentence = f"{left} canary records are left" if left else "the canary records were whole again, and are removed"
-        return [Check(not left, sentence, final=not left)]
+        record_count = await self._count_records(lab, undo)
+        sentence = (
+            f"{record_count} canary records are left"
+            if record_count
+            else "the canary records were whole again, and are removed"
+        )
+        return [Check(not record_count, sentence, final=not record_count)]
 
     async def _count_records(self, lab: DockerLab, undo: MarkedUndo) -> int:
         try:

@@ -55,17 +55,20 @@ def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
     """Return a service's limits: 0 for no limit, without values that cannot be read, such as bare variables."""
     from ..engine.sdk import DockerException, parse_bytes
 
-    deployed = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
+    deployed_limits = service.get("deploy", {}).get("resources", {}).get("limits", {}) if "deploy" in service else {}
     parsers = {
-        "Memory": (parse_bytes, service.get("mem_limit", deployed.get("memory", 0))),
-        "NanoCpus": (lambda cores: float(cores) * _NANO_CPUS_PER_CORE, service.get("cpus", deployed.get("cpus", 0))),
+        "Memory": (parse_bytes, service.get("mem_limit", deployed_limits.get("memory", 0))),
+        "NanoCpus": (
+            lambda cores: float(cores) * _NANO_CPUS_PER_CORE,
+            service.get("cpus", deployed_limits.get("cpus", 0)),
+        ),
         "CpuQuota": (int, service.get("cpu_quota", 0)),
     }
-    found: dict[str, int] = {}
+    limits: dict[str, int] = {}
     for name, (read, value) in parsers.items():
         with suppress(ValueError, TypeError, DockerException):
-            found[name] = round(read(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
-    return found
+            limits[name] = round(read(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
+    return limits
 
 
 NO_RATES_STATUS = 400  # of a PD whose store limits are of version 2: those are no rates
@@ -74,19 +77,21 @@ NO_RATES_STATUS = 400  # of a PD whose store limits are of version 2: those are 
 async def find_drift(lab: DockerLab) -> list[str]:
     """Return one message per deviation. Raises EngineError where the engine does not answer."""
     containers = await lab.list_instances()
-    declared = await asyncio.to_thread(read_declared_limits, containers)
-    found = [
+    declared_limits = await asyncio.to_thread(read_declared_limits, containers)
+    drifts = [
         f"{container.service} is {container.state_text}"
         for container in containers
         if container.paused or not container.running
     ]
-    found += [f"{c.service} is on no network" for c in containers if c.running and not c.networks]
+    drifts += [f"{c.service} is on no network" for c in containers if c.running and not c.networks]
     for container in containers:
-        found += _compare_limits(container, declared.get(container.service) or _find_peer_limits(container, containers))
+        drifts += _compare_limits(
+            container, declared_limits.get(container.service) or _find_peer_limits(container, containers)
+        )
     try:
-        return found + await _find_pd_drift(lab)
+        return drifts + await _find_pd_drift(lab)
     except EngineError as error:
-        return [*found, f"PD's settings could not be read: {error}"]
+        return [*drifts, f"PD's settings could not be read: {error}"]
 
 
 def _compare_limits(container: InstanceFacts, expected: Mapping[str, int]) -> list[str]:
@@ -106,14 +111,14 @@ def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFac
 async def _find_pd_drift(lab: DockerLab) -> list[str]:
     """Return evictions, shuffles, schedule limits of 0, and stores with rates of their own. Raises EngineError."""
     names = {row["id"]: str(row["component"] or row["addr"]) for row in await lab.pd_queries.list_stores()}
-    found = [
+    drifts = [
         f"PD evicts the leaders of {names.get(number, number)}" for number in sorted(await list_evicted_stores(lab))
     ]
     running = await list_schedulers(lab)
-    found += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]
+    drifts += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]
     schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
     if isinstance(schedule, dict):
-        found += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]
+        drifts += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]
     try:
         rates: Any = await pd_admin.ask(lab, "GET", "/stores/limit")
     except PlatformError as error:
@@ -123,12 +128,12 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
     rates = {k: v for k, v in rates.items() if isinstance(v, dict)} if isinstance(rates, dict) else {}
     for move in sorted({name for rate in rates.values() for name in rate}):
         baseline = _find_most_common(rate.get(move) for rate in rates.values())
-        found += [
+        drifts += [
             f"PD's {move} limit of {names.get(int(store), store)} is {rate.get(move)}, not {baseline}"
             for store, rate in rates.items()
             if rate.get(move) != baseline
         ]
-    return found
+    return drifts
 
 
 def _find_most_common(values: Iterable[Any]) -> Any:

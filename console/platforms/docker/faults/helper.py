@@ -124,11 +124,11 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
     engine = lab.engine
     name = build_helper_name(injection, f"once-{time.monotonic_ns() % 10**9}")
     labels = build_labels(lab, injection, ONE_SHOT_TIMEOUT_S, held=False)
-    creating = asyncio.create_task(
+    creating_task = asyncio.create_task(
         engine.create(name, spec.shell_image or HELPER_IMAGE, list(command), _build_container_config(spec, labels))
     )
     try:
-        await asyncio.shield(creating)
+        await asyncio.shield(creating_task)
         await engine.start(name)
         deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
         while time.monotonic() < deadline:
@@ -143,7 +143,7 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
             await asyncio.sleep(0.05)
         raise EngineError("the helper did not end in time")
     finally:
-        await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating)))
+        await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating_task)))
 
 
 async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[str]) -> None:
@@ -177,9 +177,9 @@ async def require_own_processes(lab: DockerLab, target: InstanceFacts) -> None:
 async def find_data_volume(lab: DockerLab, target: InstanceFacts) -> str | None:
     """Return the named volume with the target's data; None if the data is in the container's own layer."""
     mounts = (await lab.engine.inspect(target.id)).get("Mounts") or []
-    named = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]
-    data = [m for m in named if "data" in str(m.get("Destination", ""))]
-    return str((data or named)[0]["Name"]) if named else None
+    named_volumes = [m for m in mounts if m.get("Type") == "volume" and m.get("RW")]
+    data = [m for m in named_volumes if "data" in str(m.get("Destination", ""))]
+    return str((data or named_volumes)[0]["Name"]) if named_volumes else None
 
 
 async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Availability:

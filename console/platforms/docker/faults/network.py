@@ -90,9 +90,9 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
         checks = []
         for name, endpoint in undo["networks"].items():
             present = facts.networks.get(name)
-            lacking = _list_missing(present, endpoint) if present is not None else ["the network itself"]
-            state = f"lacks {', '.join(lacking)} on {name}" if lacking else f"is on {name} with its aliases"
-            checks.append(Check(not lacking, f"{facts.service} {state}", final=not lacking))
+            missing_parts = _list_missing(present, endpoint) if present is not None else ["the network itself"]
+            state = f"lacks {', '.join(missing_parts)} on {name}" if missing_parts else f"is on {name} with its aliases"
+            checks.append(Check(not missing_parts, f"{facts.service} {state}", final=not missing_parts))
         if facts.started_at != undo["started_at"] and not facts.running:
             return [*checks, Check(True, f"{facts.service} is {facts.state_text}, not by this console")]
         return [*checks, *await check_running(lab, undo)]
@@ -125,20 +125,20 @@ def _read_endpoint(target: InstanceFacts, endpoint: Mapping[str, Any], keeps_add
 
 
 def _build_connect_arguments(endpoint: Endpoint) -> dict[str, Any]:
-    given = {
+    options = {
         "aliases": endpoint["aliases"],
         "ipv4_address": endpoint["ipv4"],
         "ipv6_address": endpoint["ipv6"],
         "driver_opt": endpoint["driver_opt"],
         "links": [tuple(link.split(":", 1)) for link in endpoint["links"]] or None,
     }
-    return {k: v for k, v in given.items() if v}
+    return {k: v for k, v in options.items() if v}
 
 
 def _list_missing(present: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
     have = set(present.get("Aliases") or ())
-    lacking = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
+    missing_parts = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
     address = (present.get("IPAMConfig") or {}).get("IPv4Address") or present.get("IPAddress")
     if endpoint["ipv4"] and address != endpoint["ipv4"]:
-        lacking.append(f"address {endpoint['ipv4']}")
-    return lacking
+        missing_parts.append(f"address {endpoint['ipv4']}")
+    return missing_parts

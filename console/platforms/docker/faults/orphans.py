@@ -73,8 +73,8 @@ async def _scan_containers(
     """Return the answers for every running container that is not to be left alone."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
         return []  # without the helper image no fault can be in a namespace, and no scan is possible
-    here = [c for c in await lab.list_reachable() if c.host == lab.host]
-    to_scan = [c for c in here if c.running and c.id not in left_alone]
+    host_containers = [c for c in await lab.list_reachable() if c.host == lab.host]
+    to_scan = [c for c in host_containers if c.running and c.id not in left_alone]
     gate = asyncio.Semaphore(
         MAX_PARALLEL_SCANS if len(to_scan) <= LARGE_LAB_CONTAINERS else MAX_PARALLEL_SCANS_LARGE_LAB
     )
@@ -132,12 +132,12 @@ def _may_be_in_use(row: Mapping[str, Any], name: str, lead: float) -> bool:
 
 async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
     """Return the injections that other data folders own, and the containers whose namespaces they are in."""
-    theirs = [
+    foreign_helpers = [
         r for r in await _list_helper_rows(lab) if helper_owner.is_owned_elsewhere(r.get("Labels") or {}, lab.folder)
     ]
-    modes = [str((r.get("HostConfig") or {}).get("NetworkMode", "")) for r in theirs]
-    joined = {mode.removeprefix("container:") for mode in modes if mode.startswith("container:")}
-    return {str(r["Labels"][HELPER_LABEL]) for r in theirs}, joined
+    modes = [str((r.get("HostConfig") or {}).get("NetworkMode", "")) for r in foreign_helpers]
+    joined_ids = {mode.removeprefix("container:") for mode in modes if mode.startswith("container:")}
+    return {str(r["Labels"][HELPER_LABEL]) for r in foreign_helpers}, joined_ids
 
 
 async def _sweep_container(lab: DockerLab, container: InstanceFacts, live: Collection[str]) -> Sweep:
@@ -149,11 +149,11 @@ async def _sweep_container(lab: DockerLab, container: InstanceFacts, live: Colle
         spec = await _build_scan_spec(lab, container)
     except EngineError as why:
         return [(o, str(why)) for o in orphans]
-    done: Sweep = []
+    sweep: Sweep = []
     for injection in sorted({o.injection or SCAN_MARK for o in orphans}):
         error = await _try_removal(helper.run_once(lab, SCAN_MARK, ("undo", injection), spec))
-        done += [(o, error) for o in orphans if (o.injection or SCAN_MARK) == injection]
-    return done
+        sweep += [(o, error) for o in orphans if (o.injection or SCAN_MARK) == injection]
+    return sweep
 
 
 async def _find_marks(lab: DockerLab, container: InstanceFacts) -> list[Orphan]:
@@ -173,9 +173,9 @@ def _parse_marks(output: str, container: InstanceFacts) -> list[Orphan]:
     """Parse the output of `chx marks`: an injection's id, `qdisc`, or `file ID`, a line each."""
     orphans = []
     for words in (line.split() for line in output.splitlines() if line.strip()):
-        what = words[0] if words[0] in ("qdisc", "file") else "rules"
-        injection = words[-1] if what != "qdisc" else ""
-        orphans.append(Orphan(what, container.id, container.service, injection))
+        leftover_kind = words[0] if words[0] in ("qdisc", "file") else "rules"
+        injection = words[-1] if leftover_kind != "qdisc" else ""
+        orphans.append(Orphan(leftover_kind, container.id, container.service, injection))
     return orphans
 
 

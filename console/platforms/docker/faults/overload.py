@@ -50,9 +50,9 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
         await lab.engine.remove(build_helper_name(undo["id"], "load"))
 
     async def verify(self, lab: DockerLab, undo: SecondContainerUndo) -> list[Check]:
-        listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        sentence = "the second client is still there" if listed else "the second client is gone"
-        return [Check(not listed, sentence, final=not listed)]
+        helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
+        sentence = "the second client is still there" if helpers else "the second client is gone"
+        return [Check(not helpers, sentence, final=not helpers)]
 
     def describe_revert(self, undo: SecondContainerUndo) -> str:
         return f"docker rm -f {build_helper_name(undo['id'], 'load')}"

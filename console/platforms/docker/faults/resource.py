@@ -101,13 +101,13 @@ class CpuQuota(_LimitFault[CpuUndo]):
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
         share = spec.params["percent"] / 100
         if target.limits.get("NanoCpus"):  # the engine accepts only one of the two limits, the one that was set first
-            wanted = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
+            wanted_limits = {"NanoCpus": int(share * NANO_CPUS_PER_CORE)}
             before = {"NanoCpus": target.limits["NanoCpus"]}
         else:
             period = target.limits.get("CpuPeriod") or CPU_PERIOD_US
-            wanted = {"CpuQuota": int(share * period)}
+            wanted_limits = {"CpuQuota": int(share * period)}
             before = {"CpuQuota": target.limits.get("CpuQuota") or -1}
-        return {**build_undo(target), "wanted": wanted, "before": before}
+        return {**build_undo(target), "wanted": wanted_limits, "before": before}
 
     async def apply(self, lab: DockerLab, undo: CpuUndo) -> None:
         await lab.engine.update(undo["container"], undo["wanted"])
@@ -170,11 +170,11 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         before = target.limits.get("Memory", 0)
         if before <= 0:
             raise EngineError(f"{target.service} has no memory limit, and an engine cannot remove a limit that was set")
-        wanted = int(spec.params["megabytes"]) * BYTES_PER_MIB
-        if wanted >= before:
+        wanted_bytes = int(spec.params["megabytes"]) * BYTES_PER_MIB
+        if wanted_bytes >= before:
             raise EngineError(f"{target.service} is limited to {before // BYTES_PER_MIB} MB already; ask for less")
         swap = target.limits.get("MemorySwap", 0) or before
-        return {**build_undo(target), "wanted": wanted, "before": {"Memory": before, "MemorySwap": swap}}
+        return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 
     async def apply(self, lab: DockerLab, undo: MemoryUndo) -> None:
         await lab.engine.update(undo["container"], {"Memory": undo["wanted"], "MemorySwap": undo["wanted"]})
@@ -223,9 +223,9 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
         await helper.start_helper(lab, undo, self.build_helper_spec(undo))
 
     async def _check_helper_removed(self, lab: DockerLab, undo: HelperUndoT) -> list[Check]:
-        listed = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        sentence = "a helper is still there" if listed else "no helper of this injection is left"
-        return [Check(not listed, sentence, final=not listed)]
+        helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
+        sentence = "a helper is still there" if helpers else "no helper of this injection is left"
+        return [Check(not helpers, sentence, final=not helpers)]
 
 
 class _HelperPlan(HelperUndo, closed=True):

@@ -131,7 +131,7 @@ async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, st
 
 
 async def _choose_name(lab: DockerLab, spec: InjectionSpec) -> str:
-    taken = {instance.service for instance in spec.others}
-    taken |= {str(row["addr"]).partition(":")[0] for row in await lab.pd_queries.list_stores()}
+    taken_names = {instance.service for instance in spec.others}
+    taken_names |= {str(row["addr"]).partition(":")[0] for row in await lab.pd_queries.list_stores()}
     names = (f"{Role.STORE.traits.family}{number}" for number in itertools.count(1))
-    return next(name for name in names if name not in taken)
+    return next(name for name in names if name not in taken_names)

@@ -35,13 +35,13 @@ async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionS
     """Return what the container is made of. Raises EngineError."""
     if not target.networks:
         raise EngineError(f"{target.service} has no network of its own, so a second container could not use its ports")
-    inspected = await lab.engine.inspect(target.id)
-    config = inspected.get("Config") or {}
-    host = inspected.get("HostConfig") or {}
+    inspection = await lab.engine.inspect(target.id)
+    config = inspection.get("Config") or {}
+    host = inspection.get("HostConfig") or {}
     return {
         **build_undo(target),
         "id": spec.id,
-        "image": config.get("Image") or inspected.get("Image", ""),
+        "image": config.get("Image") or inspection.get("Image", ""),
         "entrypoint": list(config.get("Entrypoint") or []),
         "command": list(config.get("Cmd") or []),
         "env": list(config.get("Env") or []),

@@ -102,39 +102,40 @@ def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], spec:
     Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
     of containers that are not meant.
     """
-    meant = [o for o in others if o.id != target.id]
-    for other in meant:
+    peers = [o for o in others if o.id != target.id]
+    for other in peers:
         if other.running and other.host != target.host and not _list_reached(target, other):
             raise EngineError(
                 f"{target.service} cannot be cut off from {other.service} on {other.host}, whose address is unknown: "
                 f"let it advertise an IP address, or name it in the extra_hosts of {target.service}"
             )
-    found = {a for other in meant for a in _list_reached(target, other)}
-    if not found:
+    addresses = {a for other in peers for a in _list_reached(target, other)}
+    if not addresses:
         raise EngineError(
             f"there is no container to cut {target.service} off from: none has an address on its networks"
         )
-    rest = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in meant}]
-    for other in rest:
-        if shared := found & _list_reached(target, other):
+    bystanders = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in peers}]
+    for other in bystanders:
+        if shared_addresses := addresses & _list_reached(target, other):
             raise EngineError(
-                f"{target.service} reaches {other.service} at {min(shared)} too, so it would be cut off as well"
+                f"{target.service} reaches {other.service} at {min(shared_addresses)} too, "
+                "so it would be cut off as well"
             )
-    return ",".join(sorted(found))
+    return ",".join(sorted(addresses))
 
 
 def _list_reached(target: InstanceFacts, other: InstanceFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
     hosts the addresses that it advertises or that the target's hosts file has for it."""
-    shared = {
+    shared_addresses = {
         str(endpoint["IPAddress"])
         for name, endpoint in other.networks.items()
         if name in target.networks
         and endpoint.get("IPAddress")
         and (other.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
     }
-    if shared or other.host == target.host:
-        return shared
+    if shared_addresses or other.host == target.host:
+        return shared_addresses
     hosts = {get_host(a) for a in list_advertised_addresses(other.command)}
     hosts = {target.extra_hosts.get(name, name) for name in hosts or {other.service}}
     return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
@@ -211,9 +212,11 @@ class Bandwidth(NamespaceFault):
     def predict_signs(self, cluster: Cluster, targets: Sequence[str], params: Mapping[str, float]) -> str:
         """A cap above the present traffic shows nothing."""
         stats = [container.stats for t in targets if (container := cluster.instances.get(t)) is not None]
-        sent = max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000  # kbit/s, as the cap
-        if 0 < sent < params["rate"]:
-            return f"none at present: {' and '.join(targets)} sent {sent:,.0f} kbit/s, less than the cap"
+        sent_kbit = (
+            max((s.tx_rate or 0.0 for s in stats if s is not None), default=0.0) * 8 / 1000
+        )  # kbit/s, as the cap
+        if 0 < sent_kbit < params["rate"]:
+            return f"none at present: {' and '.join(targets)} sent {sent_kbit:,.0f} kbit/s, less than the cap"
         return super().predict_signs(cluster, targets, params)
 
 

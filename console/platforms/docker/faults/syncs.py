@@ -64,8 +64,8 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
 
     async def check_effect(self, lab: DockerLab, undo: ContainerSyncUndo) -> str:
         """The helper has read back that strace is attached before it says that the fault is applied."""
-        inspected = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
-        if not (inspected.get("State") or {}).get("Running"):
+        inspection = await lab.engine.inspect(helper.build_helper_name(undo["id"]))
+        if not (inspection.get("State") or {}).get("Running"):
             raise NoEffectError("the helper has ended")
         return f"strace is attached to {undo['service']}"
 

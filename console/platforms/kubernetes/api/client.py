@@ -71,7 +71,7 @@ class KubeApi:
         Waits as long as a busy server asks for. The time of a login does not count against the deadline. Raises
         PlatformError.
         """
-        what = f"{method} {path}"
+        operation = f"{method} {path}"
         status = None
         loop = asyncio.get_running_loop()
 
@@ -88,17 +88,17 @@ class KubeApi:
                     async with self._open(method, path, body, parameters, headers, log_in) as answer:
                         raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER)
                     if answer.status != TOO_MANY_REQUESTS:
-                        return self._read_answer(answer, raw, what)
+                        return self._read_answer(answer, raw, operation)
                     status = answer.status
                     await wait_as_asked(answer)
         except TimeoutError as error:
             failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
             way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
             raise PlatformError(
-                f"the API server{way} {failure} {deadline_s:g} s: {what}", status, retryable=True
+                f"the API server{way} {failure} {deadline_s:g} s: {operation}", status, retryable=True
             ) from error
         except caps.ExcessError as error:
-            raise PlatformError(f"{what}: {error}") from error
+            raise PlatformError(f"{operation}: {error}") from error
 
     def open(
         self,
@@ -136,10 +136,10 @@ class KubeApi:
         import aiohttp
 
         data = body if isinstance(body, bytes) or body is None else _encode(body)
-        sent = dict(http_body.PLAIN_ONLY)
+        request_headers = dict(http_body.PLAIN_ONLY)
         if data is not None:
-            sent["Content-Type"] = MERGE_PATCH if method == "PATCH" else JSON_TYPE
-        sent.update(headers or {})
+            request_headers["Content-Type"] = MERGE_PATCH if method == "PATCH" else JSON_TYPE
+        request_headers.update(headers or {})
         credentials = await log_in()
         try:
             for is_last in (False, True):
@@ -149,7 +149,7 @@ class KubeApi:
                     data=data,
                     params=parameters,
                     allow_redirects=False,
-                    **self._build_options(credentials, sent),
+                    **self._build_options(credentials, request_headers),
                 ) as answer:
                     if answer.status != UNAUTHORIZED_STATUS and not may_be_foreign(answer):
                         self._login.note_acceptance(credentials)
@@ -159,10 +159,10 @@ class KubeApi:
                 if answer.status != UNAUTHORIZED_STATUS:
                     raise refusal
                 self._login.note_refusal(credentials)
-                refused = credentials
+                refused_credentials = credentials
                 if not is_last:
                     credentials = await log_in()
-                if credentials == refused:  # Only other credentials are worth a second request.
+                if credentials == refused_credentials:  # Only other credentials are worth a second request.
                     reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
                     raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
         except (aiohttp.ClientError, OSError) as error:
@@ -179,10 +179,10 @@ class KubeApi:
                 raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER, MAX_REFUSAL_BYTES)
         message = read_status_message(raw)
         if answer.status == UNAUTHORIZED_STATUS:
-            who = "a gateway" if may_be_foreign(answer) else "the API server"
+            responder = "a gateway" if may_be_foreign(answer) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
             return PlatformError(
-                f"{who} refuses {clean_line(credentials.origin)} ({reason})", answer.status, retryable=True
+                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", answer.status, retryable=True
             )
         if message is not None:
             return PlatformError(f"{what}: {message}", answer.status)

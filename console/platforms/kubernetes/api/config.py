@@ -120,21 +120,21 @@ def load_access(context: str = "", namespace: str = "", files: Sequence[Path] = 
         files: Instead of the ones that kubectl reads.
     """
     files = files or list_files()
-    merged = _MergedFiles(files)
-    if not merged.entries and (own := _load_service_account(namespace)):
-        return own
+    merged_files = _MergedFiles(files)
+    if not merged_files.entries and (service_account := _load_service_account(namespace)):
+        return service_account
     if not files:
         raise PlatformError("there is no kubeconfig: neither KUBECONFIG nor ~/.kube/config names a file")
     try:
-        return _choose_access(merged, context or merged.current_context, namespace)
+        return _choose_access(merged_files, context or merged_files.current_context, namespace)
     except ValueError as error:
         raise PlatformError(f"{os.pathsep.join(map(str, files))}: {clean_line(error, 400)}") from error
 
 
 def list_files() -> list[Path]:
     """Return the files that kubectl reads."""
-    named = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
-    return [p.absolute() for p in (named or [Path.home() / ".kube" / "config"]) if text_file.has_file(p)]
+    named_paths = [Path(p) for p in os.environ.get("KUBECONFIG", "").split(os.pathsep) if p]
+    return [p.absolute() for p in (named_paths or [Path.home() / ".kube" / "config"]) if text_file.has_file(p)]
 
 
 class _MergedFiles:
@@ -156,17 +156,17 @@ class _MergedFiles:
         if not isinstance(content, dict):
             raise ValueError("it is no kubeconfig, which has clusters, users and contexts")
         self.current_context = self.current_context or str(content.get("current-context") or "")
-        found: dict[tuple[str, str], tuple[Any, Path]] = {}
+        entries: dict[tuple[str, str], tuple[Any, Path]] = {}
         for kind in ("context", "cluster", "user"):
-            listed = content.get(f"{kind}s") or []
-            if not isinstance(listed, list):
+            listed_entries = content.get(f"{kind}s") or []
+            if not isinstance(listed_entries, list):
                 raise ValueError(f"{kind}s must be a list")
-            for entry in map(read_mapping, listed):
+            for entry in map(read_mapping, listed_entries):
                 name = str(entry.get("name", ""))
-                if (kind, name) in found:
+                if (kind, name) in entries:
                     raise ValueError(f"two {kind}s have the name {name!r}")
-                found[kind, name] = entry.get(kind) or {}, file.parent
-        self.entries = found | self.entries
+                entries[kind, name] = entry.get(kind) or {}, file.parent
+        self.entries = entries | self.entries
 
     def read_entry(self, kind: str, name: str, shape: type[T]) -> tuple[T, Path]:
         """Return an entry and its folder; an empty entry for an unknown name. Raises ValueError."""
@@ -196,8 +196,8 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
     if not chosen:
         raise ValueError("current-context is not set; name a context: --kube CONTEXT")
     if ("context", chosen) not in merged.entries:
-        known = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
-        raise ValueError(f"there is no context {chosen!r} (there are: {known})")
+        known_contexts = ", ".join(sorted(name for kind, name in merged.entries if kind == "context")) or "none"
+        raise ValueError(f"there is no context {chosen!r} (there are: {known_contexts})")
     context = read_mapping(merged.entries["context", chosen][0])
     cluster_name = str(context.get("cluster") or "")
     user_name = str(context.get("user") or "")

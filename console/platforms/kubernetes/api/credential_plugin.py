@@ -52,8 +52,8 @@ async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) 
     command = str(access.user_folder / plugin.command) if "/" in plugin.command else plugin.command
     try:
         if plugin.interactive_mode == "Always" and not is_interactive:
-            why = "the screen holds it; quit and start again" if is_screen_open() else "standard input is none"
-            raise ValueError(f"needs a terminal (interactiveMode: Always), and {why}")
+            reason = "the screen holds it; quit and start again" if is_screen_open() else "standard input is none"
+            raise ValueError(f"needs a terminal (interactiveMode: Always), and {reason}")
         output = await _run_command([command, *plugin.args], environment, is_interactive=is_interactive)
         return _parse_answer(output, plugin.api_version)
     except OSError as error:
@@ -147,8 +147,8 @@ def _read_waiting(pipe: Any, take: Callable[[bytes], None]) -> None:
 def _quote_output(output: bytes | bytearray) -> str:
     """Return the first and the last line that are words, which credentials are not."""
     lines = [line.strip() for line in output.decode("utf-8", "replace").partition('{"')[0].splitlines()]
-    worded = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
-    return f": {' … '.join(dict.fromkeys((worded[0], worded[-1])))}" if worded else ""
+    readable_lines = [line[:250] for line in lines if (" " in line or 0 < len(line) < 16) and line[0] not in '{}"']
+    return f": {' … '.join(dict.fromkeys((readable_lines[0], readable_lines[-1])))}" if readable_lines else ""
 
 
 def _parse_answer(output: bytes, version: str) -> PluginAnswer:

@@ -38,8 +38,14 @@ class Credentials:
 def find_plugin(access: KubeAccess) -> PluginEntry | None:
     """Return the plugin that has to be run. kubectl runs none if the user has other credentials."""
     user = access.user
-    others = (user.token, user.token_file, user.username, user.client_certificate, user.client_certificate_data)
-    return user.exec if access.server.startswith("https:") and not any(others) else None
+    other_credentials = (
+        user.token,
+        user.token_file,
+        user.username,
+        user.client_certificate,
+        user.client_certificate_data,
+    )
+    return user.exec if access.server.startswith("https:") and not any(other_credentials) else None
 
 
 def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) -> Credentials:
@@ -77,8 +83,10 @@ def read_authority(access: KubeAccess) -> bytes:
 
 def _list_impersonation(user: UserEntry) -> tuple[tuple[str, str], ...]:
     extras = {f"Extra-{quote(key, _HEADER_PUNCTUATION)}": values for key, values in user.as_user_extra.items()}
-    named = {"User": (user.as_user,), "Uid": (user.as_uid,), "Group": user.as_groups, **extras}
-    headers = tuple((f"Impersonate-{name}", value) for name, values in named.items() for value in values if value)
+    impersonation = {"User": (user.as_user,), "Uid": (user.as_uid,), "Group": user.as_groups, **extras}
+    headers = tuple(
+        (f"Impersonate-{name}", value) for name, values in impersonation.items() for value in values if value
+    )
     if any(_CONTROL_CHARACTER.search(value) or not value.strip() for _, value in headers):
         raise PlatformError("the kubeconfig's as, as-uid, as-groups or as-user-extra is blank or has a line break")
     return headers
@@ -130,10 +138,10 @@ def _read_data(name: str, data: str, file: str, folder: Path) -> bytes:
 @lru_cache(maxsize=4)  # connections are kept as long as the context is the same
 def _build_tls(authority: bytes, is_insecure: bool, certificate: bytes, key: bytes, holder: str) -> ssl.SSLContext:
     try:
-        trusted = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
-        if authority and not trusted:
+        trusted_certificates = b"\n".join(_CERTIFICATE_PATTERN.findall(authority)).decode()
+        if authority and not trusted_certificates:
             raise ValueError("it holds no certificate in PEM")
-        context = build_client_context(cadata=trusted or None)
+        context = build_client_context(cadata=trusted_certificates or None)
     except (OSError, ValueError) as error:
         raise PlatformError(f"the kubeconfig's certificate-authority cannot be used: {error}") from error
     if is_insecure:

@@ -46,14 +46,14 @@ def describe_foreign_answer(access: KubeAccess, answer: aiohttp.ClientResponse, 
     else:
         content = quote_body(raw) or clean_line(answer.reason or "no text", 100)
     is_proxy = access.proxy and (answer.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
-    who = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
-    return f"{who} answers in place of Kubernetes with HTTP {answer.status}: {content}"
+    responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
+    return f"{responder} answers in place of Kubernetes with HTTP {answer.status}: {content}"
 
 
 def quote_body(raw: bytes) -> str:
     """Return the words of a body; of a page, its title and the beginning of its text."""
     text = raw[:20_000].decode("utf-8", "replace")
-    title = found[1] if (found := _TITLE_PATTERN.search(text)) else ""
+    title = match[1] if (match := _TITLE_PATTERN.search(text)) else ""
     body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]
     words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
     title = " ".join(html.unescape(title).split())
@@ -67,17 +67,17 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
     from .proxy import SocksError
 
     proxy = describe_proxy(access.proxy or "")
-    why = _describe_cause(error)
+    reason = _describe_cause(error)
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return (
             f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {clean_line(error.message)}"
         )
     if isinstance(error, aiohttp.ClientProxyConnectionError | SocksError):
-        return f"the proxy {proxy} cannot be used: {why}"
+        return f"the proxy {proxy} cannot be used: {reason}"
     if proxy:
-        return f"the API server at {access.server} cannot be reached through the proxy {proxy}: {why}"
+        return f"the API server at {access.server} cannot be reached through the proxy {proxy}: {reason}"
     hint = "" if "://" in access.cluster.server else "; `server` has no scheme, so this is plain HTTP: write https://"
-    return f"the API server at {access.server} cannot be reached: {why}{hint}"
+    return f"the API server at {access.server} cannot be reached: {reason}{hint}"
 
 
 def _describe_cause(error: BaseException) -> str:

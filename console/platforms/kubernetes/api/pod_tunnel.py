@@ -140,19 +140,19 @@ async def _receive_messages(
     socket: aiohttp.ClientWebSocketResponse, take: Callable[[bytes], Awaitable[None]], host: str
 ) -> Exception:
     """Pass on the pod's bytes, and return why no more come."""
-    opened: set[int] = set()
+    opened_channels: set[int] = set()
     async for message in socket:
         if not isinstance(message.data, bytes) or not message.data:
             continue
         channel = message.data[0]
         piece = message.data[1:]
-        if channel not in opened:
-            opened.add(channel)
+        if channel not in opened_channels:
+            opened_channels.add(channel)
         elif channel == DATA_CHANNEL:
             await take(piece)
         elif channel == ERROR_CHANNEL:
             return ConnectionResetError(piece[:200].decode("utf-8", "replace"))
-    if opened and socket.close_code == _CLOSED_BY_SERVER:
+    if opened_channels and socket.close_code == _CLOSED_BY_SERVER:
         return ConnectionResetError("the pod closed the connection")
     return PlatformError(f"the port-forward to {host} was cut", retryable=True)
 
@@ -173,14 +173,14 @@ async def forward_connection(
         if is_foreign_user(writer.get_extra_info("socket")):
             return
         async with api.connect(f"{pod_path}/portforward", {"ports": str(port)}, TUNNEL_PROTOCOL) as socket:
-            receiving = asyncio.create_task(_receive_messages(socket, write_piece, pod_path))
-            receiving.add_done_callback(lambda _: writer.close())
+            receiving_task = asyncio.create_task(_receive_messages(socket, write_piece, pod_path))
+            receiving_task.add_done_callback(lambda _: writer.close())
             try:
                 while piece := await reader.read(PIECE_SIZE):
                     await socket.send_bytes(bytes([DATA_CHANNEL]) + piece)
             finally:
-                receiving.cancel()
-                await asyncio.gather(receiving, return_exceptions=True)
+                receiving_task.cancel()
+                await asyncio.gather(receiving_task, return_exceptions=True)
 
 
 async def is_tls_port(api: KubeApi, pod_path: str, port: int) -> bool:

@@ -71,8 +71,8 @@ class PortBridge:
             handle = partial(_handle_request, self._choose_way(pod_path, port, url))
             server = web.Server(handle, access_log=None, handler_cancellation=True)
             listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
-            opened = (listener.sockets[0].getsockname()[1], server, listener)
-            if self._servers.setdefault((pod_path, port), opened) is not opened:
+            bridge = (listener.sockets[0].getsockname()[1], server, listener)
+            if self._servers.setdefault((pod_path, port), bridge) is not bridge:
                 listener.close()  # another caller was faster
         return self._servers[pod_path, port][0]
 
@@ -197,8 +197,8 @@ async def _pass_by_tunnel(
                     raise
                 may_repeat = False
                 continue
-            returned = {name.decode(): value.decode("latin-1") for name, value in head.headers}
-            return await _return_answer(request, head.status_code, returned, tunnel.read_body())
+            response_headers = {name.decode(): value.decode("latin-1") for name, value in head.headers}
+            return await _return_answer(request, head.status_code, response_headers, tunnel.read_body())
 
 
 async def _return_answer(

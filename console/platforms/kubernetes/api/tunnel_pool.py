@@ -82,8 +82,8 @@ class TunnelPool:
                 self._begin_opening()
             is_over = waited_s >= timeout_s or not (self._is_opening or self._busy)
             if is_over and not isinstance(self._failure, TimeoutError):
-                opening = PlatformError("the port-forward is being opened", retryable=True)
-                raise (self._failure or opening).with_traceback(None)
+                opening_error = PlatformError("the port-forward is being opened", retryable=True)
+                raise (self._failure or opening_error).with_traceback(None)
             await self._wait_for_change(SHARING_WAIT_S)
 
     async def _wait_for_change(self, timeout_s: float | None) -> None:
@@ -119,8 +119,8 @@ class TunnelPool:
         except BaseException as error:
             self._close_tunnel(tunnel)
             if isinstance(error, TimeoutError) and not tunnel.is_forwarded:
-                late = f"the API server opened no port-forward within {HANDSHAKE_DEADLINE_S:g} s"
-                raise PlatformError(late, retryable=True) from error
+                timeout_message = f"the API server opened no port-forward within {HANDSHAKE_DEADLINE_S:g} s"
+                raise PlatformError(timeout_message, retryable=True) from error
             raise
         return tunnel
 

@@ -72,8 +72,8 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         return await lab.pods.api.ask("GET", path, parameters={"limit": "1"})
 
     def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
-        most = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
-        return min(self.spec.default_duration_s, most)
+        max_s = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
+        return min(self.spec.default_duration_s, max_s)
 
     def _is_limited(self, target: InstanceFacts) -> bool:
         """Return whether the operator would replace the target if the fault lasted too long."""
@@ -90,8 +90,13 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
                 f"{spec.duration_s:g} s are too long for a PD member: TiDB Operator replaces one that is ill for five "
                 f"minutes, so {MAX_PD_S} s is the most"
             )
-        lasting = {} if self.spec.momentary else {"duration": f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"}
-        body = {"mode": "all", "selector": select_pods(lab, [target]), **self.build_spec(lab, target, spec), **lasting}
+        duration_field = {} if self.spec.momentary else {"duration": f"{int(spec.duration_s) + EXTRA_LIFETIME_S}s"}
+        body = {
+            "mode": "all",
+            "selector": select_pods(lab, [target]),
+            **self.build_spec(lab, target, spec),
+            **duration_field,
+        }
         owner = chaos_objects.build_annotations(lab, spec.duration_s + EXTRA_LIFETIME_S)
         chaos = chaos_objects.build_object(self.object_kind, spec.id, body, owner)
         await chaos_objects.create(lab.pods, chaos, dry=True)
@@ -129,10 +134,10 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGoneError(f"the pod {undo['name']} was removed")
-        gone = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
+        gone_check = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
         on_present_pod = undo.copy()
         on_present_pod["container"] = pod.id
-        checks = [gone, *await check_running(lab, on_present_pod)]
+        checks = [gone_check, *await check_running(lab, on_present_pod)]
         if pod.id != undo["container"] and all(c.ok for c in checks):
             raise TargetGoneError(
                 f"the pod {undo['name']} was replaced, which ended the fault early; the new one is well"
@@ -201,8 +206,8 @@ class PodCut(ChaosFault):
         cut = {"action": "partition", "direction": direction}
         if self.spec.kind == FaultWord.PARTITION:
             return cut
-        others = select_pods(lab, list_cut_off(self.spec.kind, target, spec))
-        return {**cut, "target": {"mode": "all", "selector": others}}
+        peers = select_pods(lab, list_cut_off(self.spec.kind, target, spec))
+        return {**cut, "target": {"mode": "all", "selector": peers}}
 
 
 class PodNetem(ChaosFault):
@@ -211,14 +216,19 @@ class PodNetem(ChaosFault):
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         """Chaos Mesh accepts an action without its block, and never ends it."""
         word = str(self.spec.kind)
-        given = {name: f"{value:g}" for name, value in spec.params.items()}
+        given_params = {name: f"{value:g}" for name, value in spec.params.items()}
         blocks: dict[str, Any]
         if word == FaultWord.LATENCY:
-            blocks = {"delay": {"latency": f"{given['delay']}ms", "jitter": f"{given['jitter']}ms"}}
+            blocks = {"delay": {"latency": f"{given_params['delay']}ms", "jitter": f"{given_params['jitter']}ms"}}
         elif word == FaultWord.REORDER:
-            blocks = {"delay": {"latency": f"{given['delay']}ms", "reorder": {"reorder": given["percent"], "gap": 5}}}
+            blocks = {
+                "delay": {
+                    "latency": f"{given_params['delay']}ms",
+                    "reorder": {"reorder": given_params["percent"], "gap": 5},
+                }
+            }
         else:
-            blocks = {word: {word: given["percent"]}}
+            blocks = {word: {word: given_params["percent"]}}
         return {"action": "netem", "direction": "to", **blocks}
 
 
@@ -271,8 +281,8 @@ class _DiskFault(ChaosFault):
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         pod = lab.pods.get_pod(target.id)
         name = get_container_name(pod)
-        where = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
-        return {**where, **self.build_action(spec)}
+        volume_fields = {"containerNames": [name], "volumePath": _find_data_path(pod, name), "percent": 100}
+        return {**volume_fields, **self.build_action(spec)}
 
 
 class PodDiskSlow(_DiskFault):
@@ -324,10 +334,10 @@ def _find_data_path(pod: Any, container: str) -> str:
     containers = map(read_mapping, read_list(read_mapping(pod.get("spec")).get("containers")))
     mounts = next((read_list(c.get("volumeMounts")) for c in containers if c.get("name") == container), ())
     paths = [str(read_mapping(m).get("mountPath")) for m in mounts if not read_mapping(m).get("readOnly")]
-    found = next((p for p in paths if "lib" in p or "data" in p), None)
-    if found is None:
+    data_path = next((p for p in paths if "lib" in p or "data" in p), None)
+    if data_path is None:
         raise PlatformError(f"no data volume is mounted in the container {container}")
-    return found
+    return data_path
 
 
 class PodDnsFailure(ChaosFault):

@@ -85,9 +85,9 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
     Args:
         dry: Only let the server, its webhooks and the rights evaluate it.
     """
-    asked = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
+    query = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
     try:
-        await pods.api.ask("POST", get_path(pods, chaos["kind"]), chaos, parameters=asked)
+        await pods.api.ask("POST", get_path(pods, chaos["kind"]), chaos, parameters=query)
     except PlatformError as error:
         raise (PlatformError(NOT_INSTALLED, error.status) if error.missing else error) from error
 
@@ -104,7 +104,7 @@ async def read(pods: KubePods, kind: str, name: str) -> Mapping[str, Any] | None
 
 async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
     """Return all of this console's objects in the namespace; none without Chaos Mesh. Raises PlatformError."""
-    found: list[Mapping[str, Any]] = []
+    objects: list[Mapping[str, Any]] = []
     for kind in RESOURCE_BY_KIND:
         try:
             answer = await pods.api.ask("GET", get_path(pods, kind), parameters={"labelSelector": INJECTION_LABEL})
@@ -112,8 +112,8 @@ async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
             if error.missing:
                 continue
             raise
-        found += [{**read_mapping(o), "kind": kind} for o in read_list(read_mapping(answer).get("items"))]
-    return found
+        objects += [{**read_mapping(o), "kind": kind} for o in read_list(read_mapping(answer).get("items"))]
+    return objects
 
 
 async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
@@ -124,12 +124,12 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     if chaos is None:
         raise PlatformError(f"the object {name} was deleted before Chaos Mesh had injected it")
     if _is_failing(chaos):
-        why = find_message(chaos, "Apply")
-        causes = "".join(f" ({cause})" for words, cause in _CAUSE_BY_WORDS.items() if words in why)
-        raise PlatformError(f"Chaos Mesh cannot inject it: {why}{causes}")
+        reason = find_message(chaos, "Apply")
+        causes = "".join(f" ({cause})" for words, cause in _CAUSE_BY_WORDS.items() if words in reason)
+        raise PlatformError(f"Chaos Mesh cannot inject it: {reason}{causes}")
     if not is_injected(chaos):
-        why = _NO_TARGET if not _list_records(chaos) else "no reason was given"
-        raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g} s: {why}")
+        reason = _NO_TARGET if not _list_records(chaos) else "no reason was given"
+        raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g} s: {reason}")
 
 
 def is_injected(chaos: Mapping[str, Any]) -> bool:
@@ -171,9 +171,9 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
             # Nothing asks for the fault any more, but the daemon still fails, so Chaos Mesh would wait for ever.
             await pods.api.ask("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
         elif chaos is not None and not _is_recovered(chaos):
-            why = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
-            why = why or "no word from chaos-controller-manager; restarting it may help"
-            raise NotConfirmedError(f"{why}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
+            reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
+            reason = reason or "no word from chaos-controller-manager; restarting it may help"
+            raise NotConfirmedError(f"{reason}; `kubectl -n {pods.namespace} describe {RESOURCE_BY_KIND[kind]} {name}`")
     await _delete(pods, path)
     if await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, lambda _: False) is not None:
         raise NotConfirmedError(f"the object {name} is still being deleted")
@@ -185,11 +185,11 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
     Chaos Mesh finishes an injection before it recovers, also of a paused object, and tries for ever. Raises
     PlatformError.
     """
-    waiting = [r for r in _list_records(chaos) if r.get("phase") == _HALF_INJECTED]
-    if not waiting or kind not in POD_RESOURCE_BY_KIND or not _is_failing(chaos):
+    waiting_records = [r for r in _list_records(chaos) if r.get("phase") == _HALF_INJECTED]
+    if not waiting_records or kind not in POD_RESOURCE_BY_KIND or not _is_failing(chaos):
         return False
     source = f"{pods.namespace}/{read_mapping(chaos.get('metadata')).get('name')}"
-    for pod in sorted({f"{r.get('id')}/".split("/")[1] for r in waiting if "/" in str(r.get("id"))}):
+    for pod in sorted({f"{r.get('id')}/".split("/")[1] for r in waiting_records if "/" in str(r.get("id"))}):
         try:
             await _remove_desired_states(pods, POD_RESOURCE_BY_KIND[kind], pod, source)
         except PlatformError as error:
@@ -208,18 +208,20 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
 async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source: str) -> None:
     path = f"{GROUP_PATH}/namespaces/{pods.namespace}/{resource}/{quote(pod, safe='')}"
     for attempts_left in reversed(range(MAX_CONFLICTS)):
-        found = read_mapping(await pods.api.ask("GET", path))
+        chaos_object = read_mapping(await pods.api.ask("GET", path))
         desired_states = {
-            key: list(read_list(read_mapping(found.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
+            key: list(read_list(read_mapping(chaos_object.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
         }
-        kept = {
+        kept_records = {
             key: [w for w in listed if read_mapping(w).get("source") != source]
             for key, listed in desired_states.items()
         }
         # With the version, the server refuses if another object has added a desired state meanwhile.
-        version = {"resourceVersion": read_mapping(found.get("metadata")).get("resourceVersion")}
+        version = {"resourceVersion": read_mapping(chaos_object.get("metadata")).get("resourceVersion")}
         try:
-            if changes := {key: kept[key] for key in _DESIRED_STATE_LISTS if kept[key] != desired_states[key]}:
+            if changes := {
+                key: kept_records[key] for key in _DESIRED_STATE_LISTS if kept_records[key] != desired_states[key]
+            }:
                 await pods.api.ask("PATCH", path, {"metadata": version, "spec": changes})
             return
         except PlatformError as error:
@@ -256,8 +258,8 @@ async def _wait_for(
 def _is_recovered(chaos: Mapping[str, Any]) -> bool:
     status = read_mapping(chaos.get("status"))
     conditions = {str(c.get("type")): c.get("status") for c in map(read_mapping, read_list(status.get("conditions")))}
-    left = [r for r in _list_records(chaos) if str(r.get("phase", "")).startswith("Injected")]
-    return is_stopped(chaos) and conditions.get("AllRecovered") == "True" and not left
+    injected_records = [r for r in _list_records(chaos) if str(r.get("phase", "")).startswith("Injected")]
+    return is_stopped(chaos) and conditions.get("AllRecovered") == "True" and not injected_records
 
 
 def _list_records(chaos: Mapping[str, Any]) -> list[Mapping[str, Any]]:

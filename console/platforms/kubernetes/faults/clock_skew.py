@@ -54,13 +54,13 @@ class PodClockSkew(ChaosFault):
         return {**undo, "offset": int(spec.params["offset"]), "lead": lead}
 
     async def check_effect(self, lab: KubeLab, undo: ChaosUndo) -> str:
-        injected = await super().check_effect(lab, undo)
+        effect = await super().check_effect(lab, undo)
         lead = await _read_lead(lab, undo)
         if lead is None and undo["offset"] < 0:
             return f"the clock of {undo['name']} went back: the date of its answers stands still"
         skew = 0.0 if lead is None else lead - undo["lead"]
         if abs(skew - undo["offset"]) > TOLERANCE_S:
-            raise NoEffectError(f"{injected}, but its clock is {_describe_skew(skew)}")
+            raise NoEffectError(f"{effect}, but its clock is {_describe_skew(skew)}")
         return f"the clock of {undo['name']} is {_describe_skew(skew)}"
 
     async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:
@@ -126,8 +126,8 @@ async def _explain_failure(party: str) -> AsyncIterator[None]:
         async with asyncio.timeout(CLOCK_TIMEOUT_S):
             yield
     except (TimeoutError, HttpError, ValueError) as error:
-        why = str(error) or "no answer"
-        raise PlatformError(f"the clock of {party} cannot be read, so no skew can be confirmed: {why}") from error
+        reason = str(error) or "no answer"
+        raise PlatformError(f"the clock of {party} cannot be read, so no skew can be confirmed: {reason}") from error
 
 
 def _describe_skew(seconds: float) -> str:

@@ -54,10 +54,10 @@ class YcsbRun:
         if read is None or update is None:
             return
         total = self._pending[read] + self._pending[update]
-        moved = chance.gauss(0.0, math.sqrt(total * read_share * (1 - read_share)))
-        moved = max(-self._pending[read] / 2, min(self._pending[update] / 2, moved))
-        self._pending[read] += moved
-        self._pending[update] -= moved
+        noise = chance.gauss(0.0, math.sqrt(total * read_share * (1 - read_share)))
+        noise = max(-self._pending[read] / 2, min(self._pending[update] / 2, noise))
+        self._pending[read] += noise
+        self._pending[update] -= noise
 
     def align_total(self) -> None:
         """Set the extremes of TOTAL to those of its parts."""
@@ -154,20 +154,20 @@ class Histogram:
     def get_percentiles(self, percents: Sequence[float]) -> list[int]:
         """Return the microseconds at each of these percentiles (ascending, 0-100), as HDR reports them."""
         out: list[int] = []
-        seen = 0.0
+        seen_count = 0.0
         at = self.low - 1
         for share in percents:
             need = min(self.count, max(1.0, math.ceil(self.count * share / 100)))
-            inside = 0.0
-            while seen < need - 1e-6 and at < self.high:
+            bin_count = 0.0
+            while seen_count < need - 1e-6 and at < self.high:
                 at += 1
-                inside = self.counts[at]
-                seen += inside
-            out.append(self._interpolate_value(at, need, seen))
+                bin_count = self.counts[at]
+                seen_count += bin_count
+            out.append(self._interpolate_value(at, need, seen_count))
         return out
 
     def _interpolate_value(self, at: int, need: float, seen: float) -> int:
-        inside = self.counts[max(0, min(at, BIN_COUNT - 1))] or 1.0
-        part = 1 - max(0.0, seen - need) / inside
+        bin_count = self.counts[max(0, min(at, BIN_COUNT - 1))] or 1.0
+        part = 1 - max(0.0, seen - need) / bin_count
         us = 2 ** ((max(0, at) + min(1.0, max(0.0, part))) / BINS_PER_OCTAVE)
         return round_up_to_hdr(min(self.largest, max(self.smallest, us)))

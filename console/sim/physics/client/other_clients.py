@@ -74,12 +74,12 @@ class ForeignLoads:
         demand = self.demand
         if demand <= 0 or ops <= 0:
             return {}
-        served: dict[int, float] = {}
+        served_ops: dict[int, float] = {}
         for load in self.by_container.values():
             part = ops * load.demand / demand
             for store, share in self._list_shares(load.hot):
-                served[store] = served.get(store, 0.0) + part * share
-        return served
+                served_ops[store] = served_ops.get(store, 0.0) + part * share
+        return served_ops
 
     def calculate_region_ops(self, region: int, ops: float) -> float:
         """Return the operations/s on one region."""

@@ -97,14 +97,14 @@ class PdConnection:
         self._finding_generation = -1
         if member is None:
             return
-        waited = self.kernel.now - (self._lost_at or self.kernel.now)
+        waited_s = self.kernel.now - (self._lost_at or self.kernel.now)
         self._write_log(text.format_pd_switch(member.name, self.known_leader))
         self.known_leader = member.name
         self._lost_at = None
         self._generation += 1
         if not self.has_timestamps:
-            if waited > 0.03:
-                self._write_log(text.format_slow_tso(waited))
+            if waited_s > 0.03:
+                self._write_log(text.format_slow_tso(waited_s))
             with self.kernel.change():
                 self.has_timestamps = True
 

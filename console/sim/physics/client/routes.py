@@ -106,19 +106,19 @@ class Routes:
     def _update_region(self, region: Region) -> None:
         """Determine whether the region is usable, or when it will be, and count its weight."""
         usable = region.healthy and bool(region.leader) and self.links[region.leader].up
-        lost = self.lost_regions.get(region.id)
+        lost_region = self.lost_regions.get(region.id)
         if not usable:
-            if lost is None:
+            if lost_region is None:
                 self.lost_regions[region.id] = LostRegion(region.leader)
             else:
-                lost.ready_at = None
-        elif lost is not None:
-            if lost.ready_at is None:
-                lost.ready_at = self._estimate_ready_time(region, lost)
+                lost_region.ready_at = None
+        elif lost_region is not None:
+            if lost_region.ready_at is None:
+                lost_region.ready_at = self._estimate_ready_time(region, lost_region)
                 if len(self.links) > MAX_EXACT_STORES:
-                    lost.ready_at = float(math.ceil(lost.ready_at))
-                self.kernel.timeline.call_at(lost.ready_at, lambda: self._restore_region(region))
-            if self.kernel.now >= lost.ready_at:
+                    lost_region.ready_at = float(math.ceil(lost_region.ready_at))
+                self.kernel.timeline.call_at(lost_region.ready_at, lambda: self._restore_region(region))
+            if self.kernel.now >= lost_region.ready_at:
                 del self.lost_regions[region.id]
         self._assign_region(region, 0 if region.id in self.lost_regions else region.leader)
 
@@ -140,8 +140,8 @@ class Routes:
         return max(now, aware) + chance.uniform(*LEADER_DISCOVERY_S)
 
     def _restore_region(self, region: Region) -> None:
-        lost = self.lost_regions.get(region.id)
-        if lost is not None and lost.ready_at is not None and lost.ready_at <= self.kernel.now:
+        lost_region = self.lost_regions.get(region.id)
+        if lost_region is not None and lost_region.ready_at is not None and lost_region.ready_at <= self.kernel.now:
             self.kernel.update_counters()
             self._update_region(region)
             self._notify_listeners()

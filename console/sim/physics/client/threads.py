@@ -102,10 +102,10 @@ class LoadThreads:
         before = 0.0
         if unusable_share < 1:
             before = math.floor(math.log(max(1e-12, self.chance.random())) / math.log(1 - unusable_share))
-        when = self.kernel.now + (before + 0.01) / rate
+        due_at = self.kernel.now + (before + 0.01) / rate
         if self.share:
-            when = max(when, self.began + (thread.done + before) / self.share)
-        thread.timer = self.kernel.timeline.call_at(when, lambda: self._block_thread(thread))
+            due_at = max(due_at, self.began + (thread.done + before) / self.share)
+        thread.timer = self.kernel.timeline.call_at(due_at, lambda: self._block_thread(thread))
 
     def _block_thread(self, thread: LoadThread) -> None:
         self._catch_up()

@@ -118,9 +118,9 @@ def calculate_speed(
     speed = min(free, cap, machine, client_cap)
     if speed <= 0:
         return 0.0, 1.0
-    wanted = min(speed, spec.target) if spec.target else speed
+    wanted_ops = min(speed, spec.target) if spec.target else speed
     stretch = max(1.0, (active / speed - extra) / base)
-    scale = (IDLE_FACTOR + (1 - IDLE_FACTOR) * min(1.0, wanted / free)) * stretch * txn / max(0.3, factor)
+    scale = (IDLE_FACTOR + (1 - IDLE_FACTOR) * min(1.0, wanted_ops / free)) * stretch * txn / max(0.3, factor)
     return speed, scale
 
 
@@ -236,9 +236,9 @@ class SimWorkload:
         self._caught_up_at = now
         if seconds <= 0 or self.threads is None or self.run is None or not self._client().running:
             return
-        lost = min(seconds, self._pause_left)
-        self._pause_left -= lost
-        ops = self.threads.run_operations(seconds - lost, self._rate)
+        lost_s = min(seconds, self._pause_left)
+        self._pause_left -= lost_s
+        ops = self.threads.run_operations(seconds - lost_s, self._rate)
         if ops <= 0:
             return
         usable = sum(share for share, _ in self._stores.values()) or 1.0
@@ -253,13 +253,13 @@ class SimWorkload:
         for op, n in (("READ", reads), ("UPDATE", ops - reads)):
             median, sigma, extra = self._get_latency(op, service)
             median += extra * 1e6
-            left = n * (1 - TAIL_SHARE)
+            remaining_count = n * (1 - TAIL_SHARE)
             stalls = service.stalls if op == "READ" else service.stalls + service.write_stalls
             for share, wait in stalls:
-                stalled = min(left, n * share)
-                left -= stalled
-                run.add(op, median + wait * 1e6 / STALL_MEAN, STALL_SIGMA, stalled)
-            run.add(op, median, sigma, left)
+                stalled_count = min(remaining_count, n * share)
+                remaining_count -= stalled_count
+                run.add(op, median + wait * 1e6 / STALL_MEAN, STALL_SIGMA, stalled_count)
+            run.add(op, median, sigma, remaining_count)
             run.add(op, median * TAIL_FACTOR, TAIL_SIGMA, n * TAIL_SHARE)
         self._book_operations(store, service, ops)
 
@@ -402,9 +402,9 @@ class SimWorkload:
         now = self.kernel.now
         region = thread.region or 0
         raft_region = self.raft.regions.get(region)
-        lost = region in self.routes.lost_regions or raft_region is None
+        is_lost = region in self.routes.lost_regions or raft_region is None
         # docs/facts/tikv.md 0.4: in raw mode an update whose read fails counts as a success.
-        error = failed and (self.pd.uses_transactions or not thread.write or not lost)
+        error = failed and (self.pd.uses_transactions or not thread.write or not is_lost)
         if failed:
             self._log_failure(region, error)
         row_names = (f"{op}_ERROR",) if error else (op, "TOTAL")

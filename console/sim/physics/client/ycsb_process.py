@@ -131,11 +131,11 @@ class LoadProcess:
     def _schedule_interval(self, generation: int) -> None:
         self._ticks += 1
         chance = self.kernel.chance("load")
-        late = chance.uniform(0.0, 0.003)
+        delay_s = chance.uniform(0.0, 0.003)
         if self.kernel.spec.noise > 0 and chance.random() < LATE_INTERVAL_SHARE:
-            late += chance.uniform(*LATE_INTERVAL_S)
+            delay_s += chance.uniform(*LATE_INTERVAL_S)
         self.kernel.timeline.call_at(
-            self._began + self._ticks * PRINT_INTERVAL_S + late, lambda: self._run_interval(generation)
+            self._began + self._ticks * PRINT_INTERVAL_S + delay_s, lambda: self._run_interval(generation)
         )
 
     def _run_interval(self, generation: int) -> None:

@@ -228,11 +228,11 @@ class EngineCalls:
             self.engine.emit(container, "restart")
             op.finish()
 
-        stopped = self.stop(container, grace)
-        if stopped is None:
+        stop_result = self.stop(container, grace)
+        if stop_result is None:
             start_again()
         else:
-            stopped.on_done(start_again)
+            stop_result.on_done(start_again)
         return op
 
     # -- pause -----------------------------------------------------------------------------------------------------

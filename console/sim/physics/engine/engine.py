@@ -94,22 +94,22 @@ class SimEngine:
         for container in self.containers.values():
             if container.name == ref:
                 return container
-        matching = [c for c in self.containers.values() if ref and c.id.startswith(ref)]
-        if len(matching) > 1:
+        matching_containers = [c for c in self.containers.values() if ref and c.id.startswith(ref)]
+        if len(matching_containers) > 1:
             raise EngineRefusalError(400, f"Multiple IDs found with provided prefix: {ref}")
-        if not matching:
+        if not matching_containers:
             raise EngineRefusalError(404, f"No such container: {ref}")
-        return matching[0]
+        return matching_containers[0]
 
     def find_network(self, ref: str) -> Network:
         """Find a network by name, id or prefix of the id. Raises EngineRefusalError 404."""
         for network in self.networks.values():
             if ref in (network.name, network.id):
                 return network
-        matching = [n for n in self.networks.values() if ref and n.id.startswith(ref)]
-        if len(matching) != 1:
+        matching_networks = [n for n in self.networks.values() if ref and n.id.startswith(ref)]
+        if len(matching_networks) != 1:
             raise EngineRefusalError(404, f"network {ref} not found")
-        return matching[0]
+        return matching_networks[0]
 
     def find_image(self, ref: str) -> Image:
         """Find an image by tag, id or prefix of the id. Raises EngineRefusalError 404."""
@@ -154,9 +154,9 @@ class SimEngine:
 
     def stop_watching_exit(self, container: SimContainer, op: SimOperation) -> None:
         """Forget an operation that `watch_exit` returned."""
-        waiting = self._exits.get(container.id, [])
-        if op in waiting:
-            waiting.remove(op)
+        waiters = self._exits.get(container.id, [])
+        if op in waiters:
+            waiters.remove(op)
 
     def start_process(self, container: SimContainer) -> None:
         """Start the process now, without events. The caller has joined the networks."""
@@ -187,15 +187,15 @@ class SimEngine:
             container.finished_at = self.kernel.now
             container.last_exit_code = code
             container.process.handle_exit()
-            left = self._leave_networks(container)
+            left_networks = self._leave_networks(container)
             if not container.shares_netns_of:
                 container.netns.clear()
         self.emit(container, "die", exitCode=str(code))
         network_exit = self._network_exits[container.id] = SimOperation()
         for op in self._exits.pop(container.id, []):
             op.finish(code)
-        delay = self.kernel.chance("engine").uniform(*NETWORK_EXIT_S) if left else 0.005
-        self.kernel.call_later(delay, lambda: self._finish_exit(container, left, network_exit))
+        delay = self.kernel.chance("engine").uniform(*NETWORK_EXIT_S) if left_networks else 0.005
+        self.kernel.call_later(delay, lambda: self._finish_exit(container, left_networks, network_exit))
 
     def _finish_exit(self, container: SimContainer, left: list[Network], network_exit: SimOperation) -> None:
         """Report the left networks, complete the stop, and apply the restart policy or the automatic removal."""
@@ -218,18 +218,18 @@ class SimEngine:
         return op
 
     def _leave_networks(self, container: SimContainer) -> list[Network]:
-        left = []
+        left_networks = []
         for name, endpoint in container.endpoints.items():
             network = self.networks.get(name)
             if network is not None and endpoint.address:
-                left.append(network)
+                left_networks.append(network)
                 network.members.discard(container.id)
             endpoint.address = ""
-        return left
+        return left_networks
 
     def join_networks(self, container: SimContainer) -> list[Network]:
         """Give the container its addresses on all its networks, and return these."""
-        joined = []
+        joined_networks = []
         for name, endpoint in container.endpoints.items():
             network = self.networks.get(name)
             if network is None:
@@ -237,8 +237,8 @@ class SimEngine:
             endpoint.address = endpoint.reserved
             network.members.add(container.id)
             container.attached_at = self.kernel.now
-            joined.append(network)
-        return joined
+            joined_networks.append(network)
+        return joined_networks
 
     def remove_container(self, container: SimContainer) -> None:
         """Remove a container that does not run."""

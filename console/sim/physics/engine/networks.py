@@ -70,19 +70,19 @@ class NetworkCalls:
         op = SimOperation()
 
         def add_endpoint() -> None:
-            reserved = address or self._find_free_address(network)
+            reserved_address = address or self._find_free_address(network)
             endpoint = NetworkEndpoint(
                 network.name,
                 aliases,
                 self.engine.new_id(),
-                reserved,
-                mac=build_mac_address(reserved),
+                reserved_address,
+                mac=build_mac_address(reserved_address),
                 asked_address=address,
             )
             with self.kernel.change():
                 container.endpoints[network.name] = endpoint
                 if container.alive:
-                    endpoint.address = reserved
+                    endpoint.address = reserved_address
                     network.members.add(container.id)
                     container.attached_at = self.kernel.now
             if container.alive:
@@ -110,8 +110,8 @@ class NetworkCalls:
 
         A single gap is the former address of the container.
         """
-        taken = self._list_taken_addresses(network)
-        return next(a for a in list_addresses(network.subnet) if a not in taken)
+        taken_addresses = self._list_taken_addresses(network)
+        return next(a for a in list_addresses(network.subnet) if a not in taken_addresses)
 
 
 def list_addresses(subnet: str) -> list[str]:

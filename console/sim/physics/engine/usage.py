@@ -80,8 +80,8 @@ class ContainerUsage:
     def set_throttling(self, share: float) -> None:
         """Throttle a share of the CPU periods from now on."""
         now = self.kernel.now
-        limited = self.container.limits.calculate_cores(self.kernel.spec.host_cores) < self.kernel.spec.host_cores
-        self.meters["periods"].set_rate(now, CPU_PERIODS_HZ if limited and self.container.running else 0.0)
+        is_limited = self.container.limits.calculate_cores(self.kernel.spec.host_cores) < self.kernel.spec.host_cores
+        self.meters["periods"].set_rate(now, CPU_PERIODS_HZ if is_limited and self.container.running else 0.0)
         self.meters["throttled"].set_rate(now, CPU_PERIODS_HZ * share)
         self.meters["throttled_s"].set_rate(now, MAX_THROTTLED_S * share)
 
@@ -114,8 +114,8 @@ class ContainerUsage:
         room = (limit - self.extra_memory) / self._jitter
         if room >= p.warm:
             return None
-        reached = -p.warm_s * math.log(1 - (room - p.cold) / (p.warm - p.cold))
-        return max(0.0, reached - age)
+        reached_after_s = -p.warm_s * math.log(1 - (room - p.cold) / (p.warm - p.cold))
+        return max(0.0, reached_after_s - age)
 
     def schedule_oom_kill(self, kill: object) -> None:
         """Schedule the kernel's kill for the moment when memory reaches its limit; cancel it if there is none."""

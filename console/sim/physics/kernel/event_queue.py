@@ -111,11 +111,11 @@ class SimTimeline:
 
     def advance(self, to: float) -> None:
         """Run every event up to and including `to`. Time never goes back."""
-        while (when := self.get_next_time()) is not None and when <= to:
+        while (due_at := self.get_next_time()) is not None and due_at <= to:
             timer = heapq.heappop(self._heap)[2]
             action = timer.action
             timer.action = None
-            self.now = when
+            self.now = due_at
             if action is not None:
                 action()
         self.now = max(self.now, to)
@@ -137,9 +137,9 @@ class SimOperation:
             return
         self.done = True
         self.value = value
-        waiting = self._waiting
+        waiters = self._waiting
         self._waiting = []
-        for action in waiting:
+        for action in waiters:
             action()
 
     def on_done(self, action: Action) -> None:

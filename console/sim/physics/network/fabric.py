@@ -67,8 +67,8 @@ def estimate_retransmits(path: NetworkPath) -> tuple[float, float]:
 def draw_wire_delay(path: NetworkPath, chance: Random) -> float:
     """Draw the seconds that traffic shaping adds to one round trip."""
     share, wait = estimate_retransmits(path)
-    lost = chance.expovariate(1 / wait) if share and chance.random() < share else 0.0
-    return max(0.0, get_steady_delay(path) + chance.uniform(-path.jitter, path.jitter)) + lost
+    loss_delay_s = chance.expovariate(1 / wait) if share and chance.random() < share else 0.0
+    return max(0.0, get_steady_delay(path) + chance.uniform(-path.jitter, path.jitter)) + loss_delay_s
 
 
 def get_mean_wire_delay(path: NetworkPath) -> float:
@@ -154,20 +154,20 @@ class Fabric:
         if not netns_a and not netns_b:  # most paths of a large cluster
             return _FREE_PATH
         outward = _PathDirection()
-        back = _PathDirection()
+        return_path = _PathDirection()
         if netns_a is not None:
-            self._add_rules(netns_a, address_b, port, out=outward, into=back)
-        self._add_rules(netns_b, address_a, port, out=back, into=outward)
-        passes = outward.passes * back.passes
+            self._add_rules(netns_a, address_b, port, out=outward, into=return_path)
+        self._add_rules(netns_b, address_a, port, out=return_path, into=outward)
+        passes = outward.passes * return_path.passes
         return NetworkPath(
-            up=outward.passes > 0 and back.passes > 0,
+            up=outward.passes > 0 and return_path.passes > 0,
             rejected=outward.rejected,
-            delay=outward.delay + back.delay,
-            jitter=outward.jitter + back.jitter,
+            delay=outward.delay + return_path.delay,
+            jitter=outward.jitter + return_path.jitter,
             loss=1 - passes,
-            shake=1 - (1 - outward.shake) * (1 - back.shake),
+            shake=1 - (1 - outward.shake) * (1 - return_path.shake),
             rate_out=outward.rate,
-            rate_in=back.rate,
+            rate_in=return_path.rate,
         )
 
     @staticmethod
@@ -183,9 +183,9 @@ class Fabric:
             if a is None:
                 network = self.engine.networks.get(name)
                 return (network.gateway if network else ""), endpoint.address
-            mine = a.endpoints.get(name)
-            if mine is not None and mine.address:
-                return mine.address, endpoint.address
+            own_endpoint = a.endpoints.get(name)
+            if own_endpoint is not None and own_endpoint.address:
+                return own_endpoint.address, endpoint.address
         return "", ""
 
     # -- names -------------------------------------------------------------------------------------------------------
@@ -204,8 +204,8 @@ class Fabric:
 
     @staticmethod
     def _list_common_networks(asker: SimContainer, other: SimContainer) -> list[str]:
-        mine = {n for n, e in asker.endpoints.items() if e.address}
-        return [n for n, e in other.endpoints.items() if e.address and n in mine]
+        own_networks = {n for n, e in asker.endpoints.items() if e.address}
+        return [n for n, e in other.endpoints.items() if e.address and n in own_networks]
 
     def _find_by_name(self, name: str) -> SimContainer | None:
         for container in self.engine.containers.values():
@@ -237,15 +237,15 @@ class Fabric:
         nameless_since = self._find_name_loss(client, server)
         if nameless_since is None:
             return False
-        needed = max(client.started_at or 0.0, server.started_at or 0.0, client.attached_at, server.attached_at)
-        return needed >= nameless_since
+        ready_at = max(client.started_at or 0.0, server.started_at or 0.0, client.attached_at, server.attached_at)
+        return ready_at >= nameless_since
 
     def _find_name_loss(self, client: SimContainer, server: SimContainer) -> float | None:
-        lost = self._dns_lost_at.get(client.id)
-        if lost is not None:
-            return lost
-        named = any(e.address and server.service in (*e.aliases, server.name) for e in server.endpoints.values())
-        return None if named else server.attached_at
+        lost_at = self._dns_lost_at.get(client.id)
+        if lost_at is not None:
+            return lost_at
+        is_named = any(e.address and server.service in (*e.aliases, server.name) for e in server.endpoints.values())
+        return None if is_named else server.attached_at
 
     def is_connected_both_ways(self, a: SimContainer, b: SimContainer, port: int) -> bool:
         """Return whether each has, or can make, a working connection to the other's `port`, and both get CPU time."""

@@ -88,9 +88,9 @@ class Netns:
 
     def remove_marked(self, comment: str) -> None:
         """Remove all rules with this comment."""
-        kept = [r for r in self._rules if r.comment != comment]
-        if len(kept) < len(self._rules):
-            self._rules = kept
+        kept_rules = [r for r in self._rules if r.comment != comment]
+        if len(kept_rules) < len(self._rules):
+            self._rules = kept_rules
             self._report_change()
 
     def clear(self) -> None:

@@ -84,15 +84,15 @@ class PdCluster:
 
     def split_regions(self, keys: list[bytes]) -> list[int]:
         """Split at each key whose region can commit; return the ids of the new regions."""
-        created = []
+        created_regions = []
         with self.kernel.change():
             for key in sorted(keys):
                 region = next(region for region in self.raft.regions.values() if region.holds(key))
                 if region.start != key and region.healthy:
-                    left = self.raft.split_region(region, key)
-                    self.stores.add_region(left)
-                    created.append(left.id)
-        return created
+                    left_region = self.raft.split_region(region, key)
+                    self.stores.add_region(left_region)
+                    created_regions.append(left_region.id)
+        return created_regions
 
     # -- reports --------------------------------------------------------------------------------------------------
 

@@ -157,17 +157,17 @@ class PdConfig:
         return str(self._get_value(key, now)).lower() == "true"
 
     def _get_value(self, key: str, now: float) -> Any:
-        held = self._temporary_values.get(f"schedule.{key}")
-        if held is not None and held[1] > now:
-            return held[0]
+        temporary_value = self._temporary_values.get(f"schedule.{key}")
+        if temporary_value is not None and temporary_value[1] > now:
+            return temporary_value[0]
         return self.parts["schedule"].get(key)
 
     @property
     def replicas(self) -> int:
         """The number of peers that placement rules demand of every region; rules for only a part of the keys do not
         count."""
-        others = (r["count"] for key, r in self.rules.items() if key != ("pd", "default") and not r["end_key"])
-        return int(self.parts["replication"]["max-replicas"] + sum(others))
+        other_counts = (r["count"] for key, r in self.rules.items() if key != ("pd", "default") and not r["end_key"])
+        return int(self.parts["replication"]["max-replicas"] + sum(other_counts))
 
     @property
     def down_after_s(self) -> float:

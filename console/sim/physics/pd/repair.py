@@ -44,13 +44,15 @@ class ReplicaRepair:
         now = self.kernel.now
         bad = []
         for meta in self.stores.metas.values():
-            down = (
+            is_down = (
                 self.stores.get_state_name(meta) == "Down"
                 and any(meta.id in self.stores.find_down_peers(r) for r in self.raft.regions.values())
                 and self.config.is_enabled("enable-remove-down-replica", now)
             )
-            leaving = meta.state is StoreState.OFFLINE and self.config.is_enabled("enable-replace-offline-replica", now)
-            if (down or leaving) and self.stores.region_counts[meta.id] > 0:
+            is_leaving = meta.state is StoreState.OFFLINE and self.config.is_enabled(
+                "enable-replace-offline-replica", now
+            )
+            if (is_down or is_leaving) and self.stores.region_counts[meta.id] > 0:
                 bad.append(meta)
         return bad
 

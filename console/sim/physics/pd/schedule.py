@@ -177,10 +177,10 @@ class Scheduling:
         return name in self.schedulers and not self.is_paused(name)
 
     def _run_round(self) -> None:
-        moved = 0
+        moved_count = 0
         if self.get_leader_uptime() is not None and self.kernel.now >= self.stores.ready_at:
-            moved = self._move_leaders()
-        self._timer = self.kernel.call_later(BUSY_PERIOD_S if moved else IDLE_PERIOD_S, self._run_round)
+            moved_count = self._move_leaders()
+        self._timer = self.kernel.call_later(BUSY_PERIOD_S if moved_count else IDLE_PERIOD_S, self._run_round)
 
     def _move_leaders(self) -> int:
         now = self.kernel.now
@@ -224,9 +224,9 @@ class Scheduling:
             yield "evict-slow-store", self.slow_hold.store
 
     def _list_targets(self) -> list[StoreMeta]:
-        evicted = {*self.evicted_stores, self.slow_hold.store}
-        willing = (m for m in self.stores.metas.values() if m.leader_weight)
-        return [m for m in willing if self.stores.is_available(m) and m.id not in evicted]
+        evicted_ids = {*self.evicted_stores, self.slow_hold.store}
+        weighted_stores = (m for m in self.stores.metas.values() if m.leader_weight)
+        return [m for m in weighted_stores if self.stores.is_available(m) and m.id not in evicted_ids]
 
     def _drain_store(self, desc: str, store: int, limit: int) -> int:
         """Move up to `limit` leaders away from a store."""
@@ -245,8 +245,8 @@ class Scheduling:
 
     def _count_leaders(self, store: int) -> int:
         """Return how many leaders a store has, including those that are being moved to it."""
-        coming = sum(1 for op in self.operators.values() if op.brief.endswith(f" to {store}"))
-        return self.stores.leader_counts[store] + coming
+        incoming_count = sum(1 for op in self.operators.values() if op.brief.endswith(f" to {store}"))
+        return self.stores.leader_counts[store] + incoming_count
 
     def _balance_leaders(self) -> int:
         """Move one leader from the store with most to the one with fewest, if they differ by two or more."""

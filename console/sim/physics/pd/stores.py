@@ -225,13 +225,13 @@ class PdStores:
 
     def find_down_peers(self, region: Region) -> dict[int, int]:
         """Return store id -> seconds without contact, as the region's leader reports them after ten minutes."""
-        down = {}
+        down_peers = {}
         after_s = self._read_down_peer_s(region.reported)
         for store in region.peers:
             since = self.metas[store].unreachable_since if store in self.metas else None
             if since is not None and store != region.reported and self.kernel.now - since >= after_s:
-                down[store] = int(self.kernel.now - since)
-        return down
+                down_peers[store] = int(self.kernel.now - since)
+        return down_peers
 
     def _read_down_peer_s(self, leader: int) -> float:
         changes = getattr(self.raft.stores.get(leader), "config", {})
@@ -253,8 +253,8 @@ class PdStores:
         if kind == "extra-peer":
             return [r for r in regions if len(r.peers) > self.config.replicas]
         if kind == "offline-peer":
-            leaving = {m.id for m in self.metas.values() if m.state is StoreState.OFFLINE}
-            return [r for r in regions if leaving & r.peers.keys()] if leaving else []
+            leaving_ids = {m.id for m in self.metas.values() if m.state is StoreState.OFFLINE}
+            return [r for r in regions if leaving_ids & r.peers.keys()] if leaving_ids else []
         if kind == "undersized-region":
             return [r for r in regions if r.size < 54]
         if kind == "oversized-region":

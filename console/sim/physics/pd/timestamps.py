@@ -33,8 +33,8 @@ class Timestamps:
 
     def find_resolved(self) -> int:
         """Return the lowest resolved timestamp, which stands still while a region cannot commit."""
-        lost = (region.lost_at for region in self._raft.regions.values() if not region.healthy)
-        until = min(lost, default=self._kernel.now)
+        loss_times = (region.lost_at for region in self._raft.regions.values() if not region.healthy)
+        until = min(loss_times, default=self._kernel.now)
         return self._convert(until - until % RESOLVED_PERIOD_S)
 
     def _convert(self, t: float) -> int:

@@ -197,8 +197,10 @@ def _list_marks(machine: Machine, container: SimContainer, _words: Sequence[str]
     lines = sorted(netns.chains)
     if netns.qdisc:
         lines.append("qdisc")
-    ours = FILL_FILE_PREFIX.removeprefix("/fill/")
-    lines += [f"file {n.removeprefix(ours)}" for n in machine.list_files(container, "/fill") if n.startswith(ours)]
+    own_prefix = FILL_FILE_PREFIX.removeprefix("/fill/")
+    lines += [
+        f"file {n.removeprefix(own_prefix)}" for n in machine.list_files(container, "/fill") if n.startswith(own_prefix)
+    ]
     return Result(out="".join(f"{line}\n" for line in lines), duration_s=0.05)
 
 

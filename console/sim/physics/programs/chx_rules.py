@@ -84,8 +84,8 @@ def _build_netem_rules(args: Sequence[str]) -> Iterator[Rule]:
         else:
             share = min(1.0, parse_number(values[0], "%") / 100)
             # TCP treats a corrupt packet as a lost one; duplicates have almost no effect
-            lost = word in ("loss", "corrupt")
-            yield Rule("out", "drop" if lost else "shake", probability=share if word != "duplicate" else share / 10)
+            is_loss = word in ("loss", "corrupt")
+            yield Rule("out", "drop" if is_loss else "shake", probability=share if word != "duplicate" else share / 10)
         at = end
 
 

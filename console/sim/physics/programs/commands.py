@@ -56,8 +56,8 @@ def _is_key_served(machine: Machine, container: SimContainer, key: str) -> bool:
     for region in machine.raft.regions.values():
         if region.start <= full and (not region.end or full < region.end):
             node = machine.raft.stores.get(region.leader)
-            reached = node is not None and node.serving and container.status == "running"
-            return reached and region.healthy
+            is_reached = node is not None and node.serving and container.status == "running"
+            return is_reached and region.healthy
     return False
 
 
@@ -190,14 +190,14 @@ def _run_df(machine: Machine, container: SimContainer, argv: Sequence[str]) -> R
     disk = node.disk if node else None
     total = disk.capacity if disk else machine.kernel.spec.store_disk
     free = disk.available if disk else total // 2
-    used = total - free
+    used_bytes = total - free
     head = (
         "Filesystem     1B-blocks Used Available Use% Mounted on"
         if unit == 1
         else ("Filesystem     1K-blocks Used Available Use% Mounted on")
     )
-    percent = round(100 * used / total)
-    return Result(out=f"{head}\n/dev/vdb {total // unit} {used // unit} {free // unit} {percent}% /data\n")
+    percent = round(100 * used_bytes / total)
+    return Result(out=f"{head}\n/dev/vdb {total // unit} {used_bytes // unit} {free // unit} {percent}% /data\n")
 
 
 def build_standard_programs() -> dict[str, Program]:

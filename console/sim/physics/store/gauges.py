@@ -47,8 +47,8 @@ def write_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: Clu
 
 
 def _collect_gauges(node: GaugedStore, raft: RaftGroups, pd_regions: int, spec: ClusterSpec) -> dict[str, float]:
-    few = len(raft.regions) <= MAX_COUNTED_REGIONS
-    own_regions = [r for r in raft.regions.values() if node.id in r.peers] if few else []
+    has_few_regions = len(raft.regions) <= MAX_COUNTED_REGIONS
+    own_regions = [r for r in raft.regions.values() if node.id in r.peers] if has_few_regions else []
     return {
         "leader": float(max(0, raft.leaders[node.id])),
         "region": float(len(own_regions) or pd_regions),

@@ -226,13 +226,13 @@ class Raft:
         """
         self._last_id += len(region.peers) + 1
         peers = {store: self._last_id - n for n, store in enumerate(region.peers, 1)}
-        left = Region(self._last_id, region.start, key, peers)
+        left_region = Region(self._last_id, region.start, key, peers)
         region.start = key
         region.version = region.version + 1
-        left.version = region.version
-        left.conf_ver = region.conf_ver
-        left.pending = set(region.pending)
-        left.size = 1
-        left.keys = 0
-        self.add_region(left, region.leader)
-        return left
+        left_region.version = region.version
+        left_region.conf_ver = region.conf_ver
+        left_region.pending = set(region.pending)
+        left_region.size = 1
+        left_region.keys = 0
+        self.add_region(left_region, region.leader)
+        return left_region

@@ -149,14 +149,14 @@ class RawData:
     def _apply(self, region: Region, request: RawRequest) -> RawAnswer:
         if request.changes is None:
             return RawAnswer(found=_select_range(self.committed, region, request, self._lost[region.leader]))
-        met = self.committed.get(request.start)
-        if request.expected in ((), (met,)):
+        current_value = self.committed.get(request.start)
+        if request.expected in ((), (current_value,)):
             for key, value in request.changes.items():
                 self._commit(region, key, value)
             is_doubled = request.expected and self.bug is PlantedBug.DOUBLE_SWAP
             if is_doubled and self.kernel.chance("raw").random() < DOUBLED_SHARE:
                 return self._apply(region, request)  # the client gets the answer of the second time
-        return RawAnswer(found={} if met is None else {request.start: met})
+        return RawAnswer(found={} if current_value is None else {request.start: current_value})
 
     def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
         old = self.committed.get(key)
@@ -165,10 +165,10 @@ class RawData:
                 self._outdated[store].setdefault(key, old)
         self._newest[region.id] = self.kernel.now, key, old
         if self.bug is PlantedBug.LOST_WRITE:
-            uncopied = self._uncopied[region.id]
-            uncopied.append(self._newest[region.id])
-            while region.healthy and uncopied[0][0] < self.kernel.now - LATE_COPY_S:
-                uncopied.popleft()
+            uncopied_keys = self._uncopied[region.id]
+            uncopied_keys.append(self._newest[region.id])
+            while region.healthy and uncopied_keys[0][0] < self.kernel.now - LATE_COPY_S:
+                uncopied_keys.popleft()
         self._set_value(key, value)
 
     def set_back(self, region: Region, earlier: Mapping[bytes, bytes]) -> None:
@@ -188,11 +188,15 @@ class RawData:
         """Bring a store's copy of a region up to date. Returns False if it does not hear the leader."""
         if not region.leader or not self.raft.is_linked(region.leader, store):
             return False
-        missed = [key for key in self._outdated[store] if region.holds(key)]
-        for key in missed:
+        missed_keys = [key for key in self._outdated[store] if region.holds(key)]
+        for key in missed_keys:
             del self._outdated[store][key]
-        if missed and self.bug is PlantedBug.LOST_ROW and (held := list(filter(region.holds, self.committed))):
-            self._lost[store][held[0]] = None
+        if (
+            missed_keys
+            and self.bug is PlantedBug.LOST_ROW
+            and (region_keys := list(filter(region.holds, self.committed)))
+        ):
+            self._lost[store][region_keys[0]] = None
         if self._deposed.get(region.id) == store:
             del self._deposed[region.id]
         return True
@@ -206,22 +210,22 @@ class RawData:
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
         """A follower learns that a write is committed with the next write, or with the next heartbeat."""
-        outdated = self._outdated[store]
+        outdated_values = self._outdated[store]
         if self._catch_up(region, store) and store != region.leader and region.id in self._newest:
             at, key, old = self._newest[region.id]
-            outdated = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
-        return RawAnswer(found=_select_range(self.committed, region, request, outdated))
+            outdated_values = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
+        return RawAnswer(found=_select_range(self.committed, region, request, outdated_values))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:
         is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed.get(region.id) == store
         return is_deposed and not self._catch_up(region, store)
 
     def _handle_new_leader(self, region: Region, old: int) -> None:
-        uncopied = self._uncopied.pop(region.id, ())
+        uncopied_keys = self._uncopied.pop(region.id, ())
         if self.bug is None or not old or self.raft.is_linked(old, region.leader):
             return
         self._deposed[region.id] = old
-        for at, key, value in reversed(uncopied):
+        for at, key, value in reversed(uncopied_keys):
             if at >= region.lost_at - LATE_COPY_S:
                 self._set_value(key, value)
 
@@ -236,6 +240,6 @@ def _select_range(
     start = request.start
     end = request.end
     outdated = outdated or {}
-    known = [start] if end == start + b"\0" else {*committed, *outdated}
-    keys = sorted(key for key in known if start <= key and (not end or key < end) and region.holds(key))
+    known_keys = [start] if end == start + b"\0" else {*committed, *outdated}
+    keys = sorted(key for key in known_keys if start <= key and (not end or key < end) and region.holds(key))
     return {key: value for key in keys if (value := outdated.get(key, committed.get(key))) is not None}

@@ -100,25 +100,27 @@ class ServiceModel:
     def _add_disk_and_peers(self, node: StoreNode, service: StoreService) -> None:
         disk = node.disk
         service.writable = not disk.full and not disk.hung and disk.available > 0
-        others = []
-        needed = min(self.spec.replicas, len(self.raft.stores)) // 2
+        peer_waits = []
+        needed_peers = min(self.spec.replicas, len(self.raft.stores)) // 2
         for peer in self._list_neighbours(node):
             if self.raft.is_linked(node.id, peer.id):
                 way = self.fabric.find_path(node.container, peer.container, STORE_PORT)
-                others.append(
+                peer_waits.append(
                     (
                         get_mean_wire_delay(way) + peer.disk.wait_s,
                         get_steady_delay(way) + peer.disk.wait_s,
                         estimate_retransmits(way),
                     )
                 )
-                if len(others) == needed and not max(others)[0]:
+                if len(peer_waits) == needed_peers and not max(peer_waits)[0]:
                     break  # no other peer can be faster
-        others.sort()
-        steady, loss = others[needed - 1][1:] if needed and len(others) >= needed else (0.0, (0.0, 0.0))
-        held = max(disk.wait_s, steady)
-        service.update_extra += held
-        service.commit_wait_s = held + loss[0] * loss[1]
+        peer_waits.sort()
+        steady, loss = (
+            peer_waits[needed_peers - 1][1:] if needed_peers and len(peer_waits) >= needed_peers else (0.0, (0.0, 0.0))
+        )
+        disk_wait_s = max(disk.wait_s, steady)
+        service.update_extra += disk_wait_s
+        service.commit_wait_s = disk_wait_s + loss[0] * loss[1]
         _add_stall(service.write_stalls, loss)
         if disk.write_rate < float("inf"):
             write_share = max(0.01, 1 - self.spec.read_share)

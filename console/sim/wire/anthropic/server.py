@@ -60,8 +60,10 @@ def _fill_value(schema: Any, name: str, prompt: str, component: str, depth: int)
 
 def _choose_value(values: list[Any], prompt: str) -> Any:
     """Return the first value whose text the prompt contains, or else the first."""
-    lowered = prompt.lower()
-    return next((v for v in values if isinstance(v, str) and re.search(rf"\b{re.escape(v)}\b", lowered)), values[0])
+    lowered_prompt = prompt.lower()
+    return next(
+        (v for v in values if isinstance(v, str) and re.search(rf"\b{re.escape(v)}\b", lowered_prompt)), values[0]
+    )
 
 
 def _write_text(name: str, component: str) -> str:
@@ -167,12 +169,12 @@ class ModelEndpoint:
 
     def _write_text(self, body: dict[str, Any]) -> str:
         config = body.get("output_config")
-        wanted = config.get("format") if isinstance(config, dict) else body.get("output_format")
+        output_format = config.get("format") if isinstance(config, dict) else body.get("output_format")
         if isinstance(chat_format := body.get("response_format"), dict):
-            wanted = chat_format.get("json_schema")
-        schema = wanted.get("schema") if isinstance(wanted, dict) else None
-        asked = [m for m in body["messages"] if not (isinstance(m, dict) and m.get("role") == "system")]
-        prompt = json.dumps(asked, ensure_ascii=False)
+            output_format = chat_format.get("json_schema")
+        schema = output_format.get("schema") if isinstance(output_format, dict) else None
+        messages = [m for m in body["messages"] if not (isinstance(m, dict) and m.get("role") == "system")]
+        prompt = json.dumps(messages, ensure_ascii=False)
         if schema:
             return json.dumps(fill_schema(schema, prompt), ensure_ascii=False)
         if self._write_plain_text is not None:

@@ -97,10 +97,10 @@ class DockerApi:
 
     async def _dispatch_request(self, request: web.BaseRequest, question: WireRequest, path: str) -> web.StreamResponse:
         for method, pattern, handler in self._routes:
-            matched = pattern.fullmatch(path)
-            if matched and method == question.method:
+            match = pattern.fullmatch(path)
+            if match and method == question.method:
                 try:
-                    return await handler(DockerCall(request, question, matched.groups()))
+                    return await handler(DockerCall(request, question, match.groups()))
                 except EngineRefusalError as error:
                     return answer_refusal(error)
                 except (ConnectionError, TimeoutError):  # the client has disconnected, or does not read

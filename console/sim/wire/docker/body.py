@@ -29,10 +29,10 @@ def decode_object(body: bytes) -> dict[str, Any]:
     except ValueError:
         text = body.decode(errors="replace").strip()
         at = text[1:2] if text.startswith("{") else text[:1]
-        where = (
+        detail = (
             "looking for beginning of object key string" if text.startswith("{") else "looking for beginning of value"
         )
-        raise EngineRefusalError(500, f"invalid character '{at}' {where}") from None
+        raise EngineRefusalError(500, f"invalid character '{at}' {detail}") from None
     if not isinstance(value, dict):
         if isinstance(value, list):
             kind = "array"

@@ -46,11 +46,11 @@ class ContainerApi(ApiPart):
     async def list_containers(self, call: DockerCall) -> web.Response:
         """`/containers/json`."""
         filters = parse_filters(call.wire_request.get_parameter("filters"))
-        listed = filter_containers(self.world, filters, call.is_on("all"))
+        containers = filter_containers(self.world, filters, call.is_on("all"))
         limit = call.read_number("limit")
         if limit and limit > 0:
-            listed = filter_containers(self.world, filters, everything=True)[: int(limit)]
-        return answer_json([build_list_entry(self.world, c) for c in listed if self.serves(c.host)])
+            containers = filter_containers(self.world, filters, everything=True)[: int(limit)]
+        return answer_json([build_list_entry(self.world, c) for c in containers if self.serves(c.host)])
 
     async def create_container(self, call: DockerCall) -> web.Response:
         """`/containers/create`."""

@@ -50,12 +50,12 @@ def create_container(world: World, name: str, body: bytes) -> SimContainer:
     stop = read_text(config, "StopSignal", "Config")
     container.stop_signal = parse_signal(stop) if stop else 15
     container.stop_grace = float(read_integer(config, "StopTimeout", "Config") or 10)
-    networking = read_object(config, "NetworkingConfig", "ContainerConfigWrapper")
+    networking_config = read_object(config, "NetworkingConfig", "ContainerConfigWrapper")
     _set_network(
         world,
         container,
         read_text(host, "NetworkMode", "HostConfig"),
-        read_object(networking, "EndpointsConfig", "Networking"),
+        read_object(networking_config, "EndpointsConfig", "Networking"),
     )
     add_store_if_new(world, container)
     return container
@@ -109,15 +109,17 @@ def _set_network(world: World, container: SimContainer, mode: str, endpoints: di
     for name, wish in settings_by_network.items():
         aliases = read_strings(wish, "Aliases", "EndpointSettings") if isinstance(wish, dict) else ()
         network = world.engine.networks.get(name)
-        reserved = _find_free_address(world, name, network.subnet if network else "")
+        reserved_address = _find_free_address(world, name, network.subnet if network else "")
         container.endpoints[name] = NetworkEndpoint(
-            name, aliases, world.engine.new_id(), reserved, mac=build_mac_address(reserved)
+            name, aliases, world.engine.new_id(), reserved_address, mac=build_mac_address(reserved_address)
         )
 
 
 def _find_free_address(world: World, network: str, subnet: str) -> str:
-    taken = {e.reserved for c in world.engine.containers.values() for e in c.endpoints.values() if e.network == network}
-    return next(a for a in list_addresses(subnet or "172.17.0") if a not in taken)
+    taken_addresses = {
+        e.reserved for c in world.engine.containers.values() for e in c.endpoints.values() if e.network == network
+    }
+    return next(a for a in list_addresses(subnet or "172.17.0") if a not in taken_addresses)
 
 
 def find_start_error(world: World, container: SimContainer) -> EngineRefusalError | None:

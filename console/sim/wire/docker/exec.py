@@ -63,7 +63,7 @@ class ExecApi(ApiPart):
             outputs[0].write(data)
 
         output = RawStream(call.request)
-        ended = asyncio.Event()
+        ended_event = asyncio.Event()
         outputs.append(output)
         await asyncio.sleep(UPGRADE_DELAY_S)
         try:
@@ -72,9 +72,9 @@ class ExecApi(ApiPart):
             output.write(build_frame(1, f"{error.message}\r\n".encode()))
             output.close()
             return web.StreamResponse()
-        op.on_done(ended.set)
+        op.on_done(ended_event.set)
         self.clock.wake()
-        await wait_until_ended(ended, output)
+        await wait_until_ended(ended_event, output)
         output.close()
         return web.StreamResponse()
 

@@ -70,16 +70,18 @@ def filter_containers(world: World, filters: Filters, everything: bool) -> list[
     for state in filters.get("status", []):
         if state not in CONTAINER_STATES:
             raise EngineRefusalError(400, f"Invalid filter 'status={state}'")
-    shown = everything or bool(filters.get("status"))
-    fitting = [c for c in world.engine.containers.values() if (shown or c.alive) and _is_match(c, filters)]
-    return fitting[::-1]
+    includes_stopped = everything or bool(filters.get("status"))
+    containers = [
+        c for c in world.engine.containers.values() if (includes_stopped or c.alive) and _is_match(c, filters)
+    ]
+    return containers[::-1]
 
 
 def _is_match(c: SimContainer, filters: Filters) -> bool:
     states = filters.get("status")
     networks = filters.get("network")
     ids = filters.get("id")
-    exited = filters.get("exited")
+    exit_codes = filters.get("exited")
     return (
         has_labels(c.labels, filters.get("label", []))
         and not any(has_labels(c.labels, [w]) for w in filters.get("label!", []))
@@ -87,7 +89,7 @@ def _is_match(c: SimContainer, filters: Filters) -> bool:
         and (not ids or any(c.id.startswith(i) for i in ids))
         and (not states or c.status in states)
         and (not networks or any(n in c.endpoints for n in networks))
-        and (not exited or (not c.alive and str(c.exit_code) in exited))
+        and (not exit_codes or (not c.alive and str(c.exit_code) in exit_codes))
         and (not filters.get("ancestor") or any(a in (c.image.tag, c.image.id) for a in filters["ancestor"]))
     )
 
@@ -103,9 +105,9 @@ def is_event_match(event: SimEngineEvent, filters: Filters) -> bool:
         return False
     name = event.attributes.get("name", "")
     for key in ("container", "network"):
-        wanted = filters.get(key)
-        if wanted and not (
-            event.kind == key and any(event.actor.startswith(w) or name == w.lstrip("/") for w in wanted)
+        wanted_values = filters.get(key)
+        if wanted_values and not (
+            event.kind == key and any(event.actor.startswith(w) or name == w.lstrip("/") for w in wanted_values)
         ):
             return False
     images = filters.get("image")

@@ -79,15 +79,15 @@ async def stream_logs(world: World, container: SimContainer, query: LogQuery, re
             pipe.put(query.build_line_frame(line))
 
     exit_op = SimOperation()
-    following = query.follow and (container.alive or container.status == "restarting")
-    if following:
+    is_following = query.follow and (container.alive or container.status == "restarting")
+    if is_following:
         container.log.listeners.append(queue_line)
         exit_op = world.engine.watch_exit(container)
         exit_op.on_done(pipe.end)
     try:
         for start in range(0, len(past), 500):
             await response.write(b"".join(query.build_line_frame(line) for line in past[start : start + 500]))
-        if following:
+        if is_following:
             await write_pipe(pipe, response)
     finally:
         if queue_line in container.log.listeners:

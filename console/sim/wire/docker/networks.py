@@ -33,7 +33,7 @@ class NetworkApi(ApiPart):
         filters = parse_filters(call.wire_request.get_parameter("filters"))
         names = filters.get("name")
         ids = filters.get("id")
-        fitting = [
+        networks = [
             n
             for n in self.world.engine.networks.values()
             if (not names or any(w in n.name for w in names))
@@ -41,7 +41,7 @@ class NetworkApi(ApiPart):
             and has_labels(n.labels, filters.get("label", []))
             and (not filters.get("driver") or n.driver in filters["driver"])
         ]
-        return answer_json([build_network(self.world, n, detailed=False) for n in fitting])
+        return answer_json([build_network(self.world, n, detailed=False) for n in networks])
 
     async def inspect_network(self, call: DockerCall) -> web.Response:
         """`/networks/x`."""

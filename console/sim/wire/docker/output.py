@@ -113,24 +113,24 @@ class OutputApi(ApiPart):
         """`/containers/x/attach`: the raw output from now on, until the container ends."""
         container = self.find_container(call)
         stream = RawStream(call.request)
-        ended = asyncio.Event()
-        seen = 0
+        ended_event = asyncio.Event()
+        seen_count = 0
 
         def write_line(line: Any) -> None:
-            nonlocal seen
-            seen += 1
+            nonlocal seen_count
+            seen_count += 1
             stream.write(build_frame(line.stream, f"{line.text}\n".encode()))
 
         container.log.listeners.append(write_line)
         op = SimOperation()
         self._finish_on_exit(container, op, removed=False)
-        op.on_done(ended.set)
-        self._attached.setdefault(container.id, []).append(ended)
+        op.on_done(ended_event.set)
+        self._attached.setdefault(container.id, []).append(ended_event)
         try:
-            await wait_until_ended(ended, stream)
+            await wait_until_ended(ended_event, stream)
         finally:
-            if ended in (waiting := self._attached.get(container.id, [])):
-                waiting.remove(ended)
+            if ended_event in (waiters := self._attached.get(container.id, [])):
+                waiters.remove(ended_event)
             container.log.listeners.remove(write_line)
             stream.close()
         return web.StreamResponse()

@@ -30,13 +30,13 @@ class EngineProfile:
     def adapt_version(self, answer: Mapping[str, Any]) -> dict[str, Any]:
         """Return the answer of `GET /version` for this engine."""
         api = format_version(self.api)
-        least = format_version(self.oldest_api)
-        mine = {**answer, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": least}
+        min_version = format_version(self.oldest_api)
+        own_answer = {**answer, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": min_version}
         if self.podman:
-            mine["Components"] = [
+            own_answer["Components"] = [
                 {"Name": "Podman Engine", "Version": self.engine, "Details": {"APIVersion": self.engine}}
             ]
-        return mine
+        return own_answer
 
     def adapt_info(self, answer: Mapping[str, Any]) -> dict[str, Any]:
         """Return the answer of `GET /info` for this engine: Podman invents its identity each time."""
@@ -57,16 +57,20 @@ class EngineProfile:
             settings["Networks"] = {n: _name_endpoint(e, answer) for n, e in (settings.get("Networks") or {}).items()}
         if self.api >= (1, 52):
             settings = {k: v for k, v in settings.items() if k not in _REMOVED_IN_1_52}
-        shaped = {**answer, "NetworkSettings": settings}
-        if self.podman and isinstance(shaped.get("State"), dict) and shaped["State"].get("Status") == "exited":
-            shaped["State"] = {**shaped["State"], "Status": "stopped"}
-        return shaped
+        shaped_answer = {**answer, "NetworkSettings": settings}
+        if (
+            self.podman
+            and isinstance(shaped_answer.get("State"), dict)
+            and shaped_answer["State"].get("Status") == "exited"
+        ):
+            shaped_answer["State"] = {**shaped_answer["State"], "Status": "stopped"}
+        return shaped_answer
 
 
 def _name_endpoint(endpoint: Mapping[str, Any], answer: Mapping[str, Any]) -> dict[str, Any]:
-    short = str(answer.get("Id", ""))[:12]
-    aliases = [a for a in endpoint.get("Aliases") or () if a != short]
-    return {**endpoint, "Aliases": aliases or None, "DNSNames": [*aliases, short]}
+    short_id = str(answer.get("Id", ""))[:12]
+    aliases = [a for a in endpoint.get("Aliases") or () if a != short_id]
+    return {**endpoint, "Aliases": aliases or None, "DNSNames": [*aliases, short_id]}
 
 
 def format_version(version: tuple[int, int]) -> str:

@@ -57,7 +57,7 @@ def build_info(world: World) -> dict[str, Any]:
     """`GET /info`."""
     containers = list(world.engine.containers.values())
     running = sum(c.running for c in containers)
-    paused = sum(c.status == "paused" for c in containers)
+    paused_count = sum(c.status == "paused" for c in containers)
     flags = (
         "MemoryLimit",
         "SwapLimit",
@@ -77,8 +77,8 @@ def build_info(world: World) -> dict[str, Any]:
         "ID": "SIMU:LATE:DCLU:STER:SIMU:LATE:DCLU:STER:SIMU:LATE:DCLU:STER",
         "Containers": len(containers),
         "ContainersRunning": running,
-        "ContainersPaused": paused,
-        "ContainersStopped": len(containers) - running - paused,
+        "ContainersPaused": paused_count,
+        "ContainersStopped": len(containers) - running - paused_count,
         "Images": len(world.engine.images),
         "Driver": "overlay2",
         "DriverStatus": [["Backing Filesystem", "extfs"]],

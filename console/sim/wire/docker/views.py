@@ -14,14 +14,14 @@ ZERO_TIME = "0001-01-01T00:00:00Z"
 
 def format_duration(seconds: float) -> str:
     """Format a duration as `docker ps` does."""
-    whole = int(seconds)
-    if whole < 1:
+    whole_seconds = int(seconds)
+    if whole_seconds < 1:
         return "Less than a second"
-    if whole == 1:
+    if whole_seconds == 1:
         return "1 second"
-    if whole < 60:
-        return f"{whole} seconds"
-    minutes = whole // 60
+    if whole_seconds < 60:
+        return f"{whole_seconds} seconds"
+    minutes = whole_seconds // 60
     if minutes == 1:
         return "About a minute"
     if minutes < 60:
@@ -43,8 +43,8 @@ def format_moment(kernel: SimKernel, at: float | None) -> str:
 def format_status(kernel: SimKernel, c: SimContainer) -> str:
     """Format `Up 3 minutes (Paused)`, `Exited (137) 2 seconds ago` and so on."""
     if c.alive:
-        up = f"Up {format_duration(kernel.now - (c.started_at or 0.0))}"
-        return f"{up} (Paused)" if c.status == "paused" else up
+        up_text = f"Up {format_duration(kernel.now - (c.started_at or 0.0))}"
+        return f"{up_text} (Paused)" if c.status == "paused" else up_text
     if c.status == "created":
         return "Created"
     ago = format_duration(kernel.now - (c.finished_at or 0.0))
@@ -155,21 +155,21 @@ def build_state(world: World, c: SimContainer) -> Json:
 
 def _build_endpoint(world: World, c: SimContainer, e: NetworkEndpoint, listed: bool) -> Json:
     network = world.engine.networks.get(e.network)
-    up = bool(e.address)
+    is_up = bool(e.address)
     address_config = {"IPv4Address": e.asked_address} if e.asked_address else {}
     return {
         "IPAMConfig": None if e.asked_address is None else address_config,
         "Links": None,
         "Aliases": None if listed else list(dict.fromkeys([*e.aliases, c.id[:12]])),
         "NetworkID": network.id if network else "",
-        "EndpointID": e.endpoint_id if up else "",
-        "Gateway": network.gateway if up and network else "",
+        "EndpointID": e.endpoint_id if is_up else "",
+        "Gateway": network.gateway if is_up and network else "",
         "IPAddress": e.address,
-        "IPPrefixLen": 24 if up else 0,
+        "IPPrefixLen": 24 if is_up else 0,
         "IPv6Gateway": "",
         "GlobalIPv6Address": "",
         "GlobalIPv6PrefixLen": 0,
-        "MacAddress": e.mac if up else "",
+        "MacAddress": e.mac if is_up else "",
         "DriverOpts": None,
     }
 
@@ -294,7 +294,7 @@ def build_inspection(world: World, c: SimContainer) -> Json:
 
 def build_list_entry(world: World, c: SimContainer) -> Json:
     """Build one element of `GET /containers/json`."""
-    up = c.alive and bool(c.address)
+    is_up = c.alive and bool(c.address)
     ports = [
         {"IP": "127.0.0.1", "PrivatePort": inner, "PublicPort": outer, "Type": "tcp"}
         for inner, outer in c.ports.items()
@@ -306,7 +306,7 @@ def build_list_entry(world: World, c: SimContainer) -> Json:
         "ImageID": c.image.id,
         "Command": format_command(c),
         "Created": int(world.kernel.get_wall_time(c.created)),
-        "Ports": ports if up else [],
+        "Ports": ports if is_up else [],
         "Labels": dict(sorted(c.labels.items())),
         "State": c.status,
         "Status": format_status(world.kernel, c),

@@ -115,9 +115,12 @@ class ChaosController:
         if self.apply_failure and resource in POD_STATE_RESOURCES:
             pod_resource, key = POD_STATE_RESOURCES[resource]
             for pod in (t.service for t in targets):
-                known = self._state.objects.get(pod_resource, {}).get(pod) or {"metadata": {"name": pod}, "spec": {}}
-                desired_states = [*known["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
-                self._state.put(pod_resource, {**known, "spec": {**known["spec"], key: desired_states}})
+                pod_object = self._state.objects.get(pod_resource, {}).get(pod) or {
+                    "metadata": {"name": pod},
+                    "spec": {},
+                }
+                desired_states = [*pod_object["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
+                self._state.put(pod_resource, {**pod_object, "spec": {**pod_object["spec"], key: desired_states}})
             self._half_injected.add((resource, name))
             self._set_status(resource, name, "Run", "Not Injected/Wait", "Apply", self.apply_failure)
             return
@@ -158,10 +161,10 @@ class ChaosController:
             names = selector["pods"].get(NAMESPACE, ())
         else:
             names = [name for name, pod in pods.items() if labels <= pod["metadata"]["labels"].items()]
-        found = [c for c in map(self._state.find_container, names) if c is not None]
+        containers = [c for c in map(self._state.find_container, names) if c is not None]
         value = int(text) if (text := str(spec.get("value"))).isdecimal() else 0
-        counts = {"all": len(found), "one": 1, "fixed": value}
-        return found[: counts.get(spec.get("mode", "all"), len(found) * value // 100)]
+        counts = {"all": len(containers), "one": 1, "fixed": value}
+        return containers[: counts.get(spec.get("mode", "all"), len(containers) * value // 100)]
 
     def _set_status(
         self, resource: str, name: str, phase: str, record: str, operation: str = "", message: str = ""
@@ -241,8 +244,8 @@ class ChaosController:
             side = {"to": "out", "from": "in", "both": "both"}[spec.get("direction", "to")]
             if not spec.get("target"):  # the API server's proxy is cut off too
                 return ["drop", side, "all"]
-            others = self._select_pods(spec["target"])
-            addresses = sorted({c.address for c in others if c.address and c is not target})
+            peers = self._select_pods(spec["target"])
+            addresses = sorted({c.address for c in peers if c.address and c is not target})
             return ["drop", side, ",".join(addresses)]
         if action == "bandwidth":
             rate = spec["bandwidth"]["rate"]
@@ -256,11 +259,11 @@ class ChaosController:
         if resource == "iochaos" and spec.get("methods") == ["fsync"]:
             return ["hang", HOLD_S]
         if resource == "iochaos" and action == "latency":
-            found = (
+            device = (
                 run_chx(self._world, target, ["chx", "device", "/fill", f"/docker/{target.id}"]).out.strip().split("\t")
             )
             rate = int(4096 / parse_duration(spec["delay"]))
-            return ["write", found[0], f"{found[1]}{rate}", f"{found[1]}{found[2]}"]
+            return ["write", device[0], f"{device[1]}{rate}", f"{device[1]}{device[2]}"]
         raise ChaosRefusalError(f"not simulated: {json.dumps(spec)[:80]}")
 
 

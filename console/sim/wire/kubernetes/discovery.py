@@ -49,16 +49,16 @@ def describe_schema(path: str) -> dict[str, Any]:
         "apis/" + PERMISSIONS_VERSION: (PERMISSIONS_VERSION, PERMISSIONS_KINDS),
         "apis/" + CHAOS_VERSION: (CHAOS_VERSION, KIND_BY_RESOURCE),
     }
-    wanted = path.removeprefix("/openapi/v3").strip("/")
-    if wanted not in versions:
+    wanted_path = path.removeprefix("/openapi/v3").strip("/")
+    if wanted_path not in versions:
         return {"paths": {name: {"serverRelativeURL": f"/openapi/v3/{name}"} for name in versions}}
-    group_version, kinds = versions[wanted]
+    group_version, kinds = versions[wanted_path]
     group, _, version = group_version.partition("/")
-    checked = [{"name": "fieldValidation", "in": "query", "schema": {"type": "string"}}]
+    validation_parameters = [{"name": "fieldValidation", "in": "query", "schema": {"type": "string"}}]
     paths = {
-        f"/{wanted}/namespaces/{{namespace}}/{resource}/{{name}}": {
+        f"/{wanted_path}/namespaces/{{namespace}}/{resource}/{{name}}": {
             "patch": {
-                "parameters": checked,
+                "parameters": validation_parameters,
                 "responses": {},
                 "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind},
             }
@@ -95,9 +95,9 @@ def decode_review(body: bytes) -> dict[str, Any]:
     message = body.removeprefix(PROTOBUF_PREFIX)
     for number in _ATTRIBUTES_PATH:
         message = _read_field(message, number)
-    asked = {name: _read_field(message, n).decode(errors="replace") for name, n in _FIELD_BY_ATTRIBUTE.items()}
+    attributes = {name: _read_field(message, n).decode(errors="replace") for name, n in _FIELD_BY_ATTRIBUTE.items()}
     kind = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
-    return {**kind, "spec": {"resourceAttributes": asked}}
+    return {**kind, "spec": {"resourceAttributes": attributes}}
 
 
 def _read_field(message: bytes, number: int) -> bytes:

@@ -43,7 +43,7 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
     number = int((re.search(r"\d+$", name) or ["0"])[0])
     group = f"{world.spec.project}-{component}"
     command = [*(container.entrypoint or container.image.entrypoint), *(container.command or container.image.command)]
-    created = format_rfc3339(world.kernel.get_wall_time() - world.now + container.created)
+    created_at = format_rfc3339(world.kernel.get_wall_time() - world.now + container.created)
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -52,7 +52,7 @@ def build_pod(world: World, container: SimContainer, uid: str, *, is_replaced: b
             "namespace": NAMESPACE,
             "uid": uid,
             "labels": labels,
-            "creationTimestamp": created,
+            "creationTimestamp": created_at,
             "ownerReferences": [
                 {
                     "apiVersion": "apps/v1",

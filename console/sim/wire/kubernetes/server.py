@@ -71,14 +71,14 @@ async def carry_bytes(request: web.BaseRequest, port: int, local_port: int) -> w
                 await tunnel.send_bytes(DATA_CHANNEL + piece)
             await tunnel.close()
 
-    answering = asyncio.create_task(answer())
+    answering_task = asyncio.create_task(answer())
     try:
         async for message in tunnel:
             if isinstance(message.data, bytes) and message.data.startswith(DATA_CHANNEL):
                 writer.write(message.data[1:])
                 await writer.drain()
     finally:
-        answering.cancel()
+        answering_task.cancel()
         writer.close()
     return tunnel
 
@@ -136,19 +136,19 @@ class KubeServer:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request."""
         try:
-            asked = await read_request(request)
+            kube_request = await read_request(request)
             self._clock.sync()
             if self.is_busy:
                 text = "Too many requests, please try again later."
                 return web.Response(status=429, text=text, headers={"Retry-After": "1"})
-            if (right := _find_right(asked)) in self.denied:
+            if (right := _find_right(kube_request)) in self.denied:
                 verb, _, resource = right.partition(" ")
                 words = f'User "you" cannot {verb} resource "{resource}" in the namespace "{NAMESPACE}"'
                 raise KubeRefusalError(403, "Forbidden", f"{resource} is forbidden: {words}")
             for method, pattern, handler in self._routes:
-                match = pattern.fullmatch(asked.path)
-                if match and method in ("*", asked.method):
-                    answer = await handler(request, asked, tuple(g or "" for g in match.groups()))
+                match = pattern.fullmatch(kube_request.path)
+                if match and method in ("*", kube_request.method):
+                    answer = await handler(request, kube_request, tuple(g or "" for g in match.groups()))
                     if not answer.prepared:  # a pod's own answer has its own date
                         answer.headers.setdefault(
                             "Date", formatdate(self.state.world.kernel.get_wall_time(), usegmt=True)
@@ -218,8 +218,8 @@ class KubeServer:
         review = decode_review(asked.body) if asked.body.startswith(PROTOBUF_PREFIX) else _read_body(asked)
         right = (review.get("spec") or {}).get("resourceAttributes") or {}
         resource = "/".join(filter(None, (right.get("resource"), right.get("subresource"))))
-        allowed = f"{right.get('verb')} {resource}" not in self.denied
-        return answer_value({**review, "status": {"allowed": allowed}}, 201)
+        is_allowed = f"{right.get('verb')} {resource}" not in self.denied
+        return answer_value({**review, "status": {"allowed": is_allowed}}, 201)
 
     async def _answer_events(self, *_: object) -> web.StreamResponse:
         return answer_value({"kind": "EventList", "apiVersion": "v1", "metadata": {}, "items": []})
@@ -267,14 +267,14 @@ class KubeServer:
             def queue_line(line: LogLine) -> None:
                 pipe.put(f"{line.text}\n".encode())
 
-            ended = self.state.world.engine.watch_exit(container)
-            ended.on_done(pipe.end)
+            exit_waiter = self.state.world.engine.watch_exit(container)
+            exit_waiter.on_done(pipe.end)
             container.log.listeners.append(queue_line)
             try:
                 await write_pipe(pipe, response)
             finally:
                 container.log.listeners.remove(queue_line)
-                self.state.world.engine.stop_watching_exit(container, ended)
+                self.state.world.engine.stop_watching_exit(container, exit_waiter)
         return response
 
     async def _pass_on(
@@ -285,8 +285,8 @@ class KubeServer:
         try:
             return await pass_request(asked, url)
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            why = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
-            message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {why}"
+            reason = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
+            message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {reason}"
             raise KubeRefusalError(503, "ServiceUnavailable", message) from error
 
     async def _forward_port(
@@ -328,8 +328,8 @@ class KubeServer:
                 403, "Forbidden", f'admission webhook "v{kind.lower()}.kb.io" denied the request: {error}'
             ) from error
         stamp = format_rfc3339(self.state.world.kernel.get_wall_time())
-        made = {"namespace": NAMESPACE, "creationTimestamp": stamp, "uid": f"{resource}-{name}"}
-        metadata = {**value["metadata"], **made, "finalizers": [RECORDS_FINALIZER]}
+        created_fields = {"namespace": NAMESPACE, "creationTimestamp": stamp, "uid": f"{resource}-{name}"}
+        metadata = {**value["metadata"], **created_fields, "finalizers": [RECORDS_FINALIZER]}
         stored = {"apiVersion": CHAOS_VERSION, "kind": kind, **value, "metadata": metadata}
         if asked.get_parameter("dryRun") != "All":
             stored = self.state.put(resource, stored)
@@ -343,8 +343,8 @@ class KubeServer:
             raise KubeRefusalError(
                 403, "Forbidden", 'admission webhook "vauth.kb.io" denied the request: Cannot update chaos spec'
             )
-        changed = (change.get("metadata") or {}).get("annotations") or {}
-        annotations = _merge_labels(value["metadata"].get("annotations") or {}, changed)
+        changed_annotations = (change.get("metadata") or {}).get("annotations") or {}
+        annotations = _merge_labels(value["metadata"].get("annotations") or {}, changed_annotations)
         stored = self.state.put(parts[0], {**value, "metadata": {**value["metadata"], "annotations": annotations}})
         self.chaos.handle_changed(*parts)
         return answer_value(stored)

@@ -47,10 +47,10 @@ class KubeState:
         """Add or replace an object; returns it with its version."""
         self.version += 1
         name = value["metadata"]["name"]
-        known = self.objects.setdefault(resource, {})
-        kind = "MODIFIED" if name in known else "ADDED"
+        known_objects = self.objects.setdefault(resource, {})
+        kind = "MODIFIED" if name in known_objects else "ADDED"
         stored = {**value, "metadata": {**value["metadata"], "resourceVersion": str(self.version)}}
-        known[name] = stored
+        known_objects[name] = stored
         self._publish(Change(self.version, kind, resource, stored))
         return stored
 
@@ -77,8 +77,8 @@ class KubeState:
 
     def _refresh_pod(self, container: SimContainer) -> None:
         pod = build_pod(self.world, container, self._build_uid(container), is_replaced=container.id in self.failed)
-        known = self.objects["pods"].get(container.service)
-        if known is None or _is_different(known, pod):
+        known_pod = self.objects["pods"].get(container.service)
+        if known_pod is None or _is_different(known_pod, pod):
             self.put("pods", pod)
 
     def _build_uid(self, container: SimContainer) -> str:

@@ -112,11 +112,11 @@ def set_slow_store_config(world: World, asked: WireRequest) -> WireAnswer:
         return changes
     if SLOW_STORE_SCHEDULER not in world.pd.schedule.schedulers:
         return answer_pretty("[PD:scheduler:ErrSchedulerNotFound]scheduler not found", 404)
-    known = {name: changes[name] for name in settings if name in changes}
-    for name, value in known.items():
+    known_settings = {name: changes[name] for name in settings if name in changes}
+    for name, value in known_settings.items():
         if type(value) is not type(settings[name]):
             return answer_pretty(f"invalid argument for '{name}'", 400)
-    settings.update(known)
+    settings.update(known_settings)
     return answer_pretty("Config updated.")
 
 
@@ -206,8 +206,10 @@ def answer_finished_operators(world: World, asked: WireRequest) -> WireAnswer:
     since = asked.get_parameter("from", "0")
     if not since.isdecimal():
         return answer_pretty(f'strconv.ParseInt: parsing "{since}": invalid syntax', 400)
-    finished = [op.format_record() for op in world.pd.schedule.finished_operators if (op.finished or 0) >= int(since)]
-    return answer_pretty(finished) if finished else answer_pretty(NO_OPERATOR, 500)
+    finished_operators = [
+        op.format_record() for op in world.pd.schedule.finished_operators if (op.finished or 0) >= int(since)
+    ]
+    return answer_pretty(finished_operators) if finished_operators else answer_pretty(NO_OPERATOR, 500)
 
 
 def answer_operator(world: World, region: str) -> WireAnswer:
@@ -253,12 +255,12 @@ def remove_store(world: World, store: int, force: bool) -> WireAnswer:
         return answer_pretty(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
     if meta.state is StoreState.TOMBSTONE:
         return answer_pretty(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
-    up = sum(other.state is StoreState.UP for other in world.pd.stores.metas.values() if other is not meta)
+    up_count = sum(other.state is StoreState.UP for other in world.pd.stores.metas.values() if other is not meta)
     need = world.pd.config.parts["replication"]["max-replicas"]
-    if up < need:
+    if up_count < need:
         text = (
             f"[PD:cluster:ErrStoresNotEnough]can not remove store {store} since the number of up stores would be "
-            f"{up} while need {need}"
+            f"{up_count} while need {need}"
         )
         return answer_pretty(text, 400)
     with world.kernel.change():
@@ -299,8 +301,10 @@ def set_limit(world: World, asked: WireRequest) -> WireAnswer:
     kind = body.get("type", "")
     metas = world.pd.stores.metas
     parts = asked.path.rstrip("/").split("/")
-    chosen = [metas[int(parts[-2])]] if parts[-2].isdecimal() and int(parts[-2]) in metas else list(metas.values())
-    for meta in chosen:
+    chosen_stores = (
+        [metas[int(parts[-2])]] if parts[-2].isdecimal() and int(parts[-2]) in metas else list(metas.values())
+    )
+    for meta in chosen_stores:
         if kind in ("", "add-peer"):
             meta.add_limit = float(rate)
         if kind in ("", "remove-peer"):

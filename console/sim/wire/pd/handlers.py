@@ -23,28 +23,28 @@ def find_store(q: PdCall) -> StoreMeta | WireAnswer:
 
 def answer_stores(q: PdCall) -> WireAnswer:
     """`/stores?state=`; tombstones only if they are requested."""
-    wanted = q.wire_request.query.get("state")
+    wanted_states = q.wire_request.query.get("state")
     states = {0, 1}
-    if wanted:
-        if not all(s.isdecimal() for s in wanted):
-            return answer_pretty(f'strconv.Atoi: parsing "{wanted[0]}": invalid syntax', 400)
-        if not all(int(s) in (0, 1, 2) for s in wanted):
-            return answer_pretty(f"unknown StoreState: {wanted[0]}", 400)
-        states = {int(s) for s in wanted}
+    if wanted_states:
+        if not all(s.isdecimal() for s in wanted_states):
+            return answer_pretty(f'strconv.Atoi: parsing "{wanted_states[0]}": invalid syntax', 400)
+        if not all(int(s) in (0, 1, 2) for s in wanted_states):
+            return answer_pretty(f"unknown StoreState: {wanted_states[0]}", 400)
+        states = {int(s) for s in wanted_states}
     metas = [m for m in q.world.pd.stores.metas.values() if int(m.state) in states]
     return answer_pretty(views.build_stores(q.world, metas, q.chance))
 
 
 def answer_stores_check(q: PdCall) -> WireAnswer:
     """`/stores/check?state=`."""
-    wanted = [s.lower() for s in q.wire_request.query.get("state", [])]
+    wanted_states = [s.lower() for s in q.wire_request.query.get("state", [])]
     unknown = next((s for s in q.wire_request.query.get("state", []) if s.lower() not in views.STATE_NAMES), None)
     if unknown is not None:
         return answer_pretty(f"unknown StoreState: {unknown}", 400)
     metas = [
         m
         for m in q.world.pd.stores.metas.values()
-        if not wanted or q.world.pd.stores.get_state_name(m).lower() in wanted
+        if not wanted_states or q.world.pd.stores.get_state_name(m).lower() in wanted_states
     ]
     return answer_pretty(views.build_stores(q.world, metas, q.chance))
 
@@ -198,12 +198,14 @@ def split_regions(q: PdCall) -> WireAnswer:
     if not isinstance(keys, list) or not keys:
         return answer_pretty("split_keys should be provided.", 400)
     try:
-        decoded = {bytes.fromhex(str(key)) for key in keys}
+        decoded_keys = {bytes.fromhex(str(key)) for key in keys}
     except ValueError:
         return answer_pretty("encoding/hex: invalid byte", 400)
-    created = q.world.pd.split_regions(list(decoded))
-    done = decoded & {region.start for region in q.world.raft.regions.values()}
-    return answer_pretty({"processed-percentage": 100 * len(done) // len(decoded), "regions-id": created})
+    created_regions = q.world.pd.split_regions(list(decoded_keys))
+    split_keys = decoded_keys & {region.start for region in q.world.raft.regions.values()}
+    return answer_pretty(
+        {"processed-percentage": 100 * len(split_keys) // len(decoded_keys), "regions-id": created_regions}
+    )
 
 
 def scatter_regions(q: PdCall) -> WireAnswer:
@@ -238,9 +240,9 @@ def answer_middleware(q: PdCall) -> WireAnswer:
 
 def answer_resolved_timestamp(call: PdCall) -> WireAnswer:
     """Answer with the timestamp below which no store has an open transaction."""
-    resolved = call.world.pd.timestamps.find_resolved()
+    resolved_ts = call.world.pd.timestamps.find_resolved()
     return answer_pretty(
-        {"is_real_time": True, "min_resolved_ts": resolved, "persist_interval": "1s", "stores_min_resolved_ts": None}
+        {"is_real_time": True, "min_resolved_ts": resolved_ts, "persist_interval": "1s", "stores_min_resolved_ts": None}
     )
 
 

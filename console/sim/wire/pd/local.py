@@ -87,10 +87,12 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
 def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireAnswer:
     """`POST /v3/kv/range`: the keys from `key` up to `range_end`. It has PD's temporary configuration, and TiDBs."""
     first, beyond = (base64.b64decode(str(asked.get(name) or "")) for name in ("key", "range_end"))
-    held = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
-    pairs = {k: str(v).encode() for k, v in held.items()} | world.pd.registered
-    found = {k: v for k, v in sorted(pairs.items()) if first <= k < beyond}
-    rows = [{"key": base64.b64encode(k).decode(), "value": base64.b64encode(v).decode()} for k, v in found.items()]
+    ttl_values = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
+    pairs = {k: str(v).encode() for k, v in ttl_values.items()} | world.pd.registered
+    matching_pairs = {k: v for k, v in sorted(pairs.items()) if first <= k < beyond}
+    rows = [
+        {"key": base64.b64encode(k).decode(), "value": base64.b64encode(v).decode()} for k, v in matching_pairs.items()
+    ]
     answer = {"header": {"cluster_id": str(world.pd.id)}, **({"kvs": rows, "count": str(len(rows))} if rows else {})}
     return WireAnswer(200, json.dumps(answer, separators=(",", ":")).encode(), "application/json")
 
@@ -116,5 +118,5 @@ def answer_etcd_status(world: World, member: PdMember) -> WireAnswer:
         "errors": None if leader else ["etcdserver: no leader"],
         "dbSizeInUse": "311296",
     }
-    kept = {k: v for k, v in view.items() if v is not None}
-    return WireAnswer(200, json.dumps(kept, separators=(",", ":")).encode(), "application/json")
+    kept_fields = {k: v for k, v in view.items() if v is not None}
+    return WireAnswer(200, json.dumps(kept_fields, separators=(",", ":")).encode(), "application/json")

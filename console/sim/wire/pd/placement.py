@@ -17,8 +17,8 @@ BAD_RULE_PREFIX = "[PD:placement:ErrRuleContent]invalid rule content, "
 
 def answer_rules(q: PdCall) -> WireAnswer:
     """`/config/rules`, and the rules of one group."""
-    kept = sorted(q.world.pd.config.rules.items())
-    return answer_pretty([rule for (group, _), rule in kept if not q.path_parts or group == q.path_parts[0]])
+    rules = sorted(q.world.pd.config.rules.items())
+    return answer_pretty([rule for (group, _), rule in rules if not q.path_parts or group == q.path_parts[0]])
 
 
 def answer_rule(q: PdCall) -> WireAnswer:
@@ -46,9 +46,9 @@ def set_rule(q: PdCall) -> WireAnswer:
     constraints = [c for c in rule.get("label_constraints") or () if isinstance(c, dict)]
     if not any(_is_satisfied(meta, constraints) for meta in q.world.pd.stores.metas.values()):
         return answer_pretty(f"{BAD_RULE_PREFIX}rule '{name}' from rule group '{group}' can not match any store", 400)
-    kept = {"group_id": group, "id": name, "start_key": "", "end_key": "", "is_witness": False, **rule}
+    stored_rule = {"group_id": group, "id": name, "start_key": "", "end_key": "", "is_witness": False, **rule}
     with q.world.kernel.change():
-        q.world.pd.config.rules[group, name] = kept
+        q.world.pd.config.rules[group, name] = stored_rule
     return answer_pretty("Update rule successfully.")
 
 
@@ -56,11 +56,16 @@ def _is_satisfied(meta: StoreMeta, constraints: list[dict[str, object]]) -> bool
     """Return whether a store satisfies every constraint."""
     for constraint in constraints:
         value = meta.labels.get(str(constraint.get("key")))
-        wanted = constraint.get("values")
+        wanted_values = constraint.get("values")
         op = constraint.get("op")
-        listed = value is not None and isinstance(wanted, list) and value in wanted
-        held = {"in": listed, "notIn": not listed, "exists": value is not None, "notExists": value is None}
-        if not held.get(str(op), False):
+        is_listed = value is not None and isinstance(wanted_values, list) and value in wanted_values
+        result_by_operator = {
+            "in": is_listed,
+            "notIn": not is_listed,
+            "exists": value is not None,
+            "notExists": value is None,
+        }
+        if not result_by_operator.get(str(op), False):
             return False
     return True
 
@@ -75,15 +80,15 @@ def delete_rule(q: PdCall) -> WireAnswer:
 def set_labels(q: PdCall) -> WireAnswer:
     """`POST /store/N/label`: other labels remain, unless `force` is set."""
     meta = find_store(q)
-    given = parse_body(q.wire_request)
+    request_body = parse_body(q.wire_request)
     if isinstance(meta, WireAnswer):
         return meta
-    if isinstance(given, WireAnswer):
-        return given
-    if any(not isinstance(value, str) for value in given.values()):
+    if isinstance(request_body, WireAnswer):
+        return request_body
+    if any(not isinstance(value, str) for value in request_body.values()):
         return answer_pretty("json: cannot unmarshal number into Go value of type string", 400)
     with q.world.kernel.change():
-        meta.labels = {**({} if "force" in q.wire_request.query else meta.labels), **given}
+        meta.labels = {**({} if "force" in q.wire_request.query else meta.labels), **request_body}
     return answer_pretty("The store's label is updated.")
 
 

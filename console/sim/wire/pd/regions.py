@@ -51,9 +51,11 @@ def build_region(world: World, region: Region) -> dict[str, Any]:
         "peers": [_build_peer(region, store) for store in region.peers],
         "leader": _build_peer(region, region.reported) if region.reported in region.peers else {"role_name": ""},
     }
-    down = world.pd.stores.find_down_peers(region)
-    if down:
-        view["down_peers"] = [{"down_seconds": s, "peer": _build_peer(region, store)} for store, s in down.items()]
+    down_peers = world.pd.stores.find_down_peers(region)
+    if down_peers:
+        view["down_peers"] = [
+            {"down_seconds": s, "peer": _build_peer(region, store)} for store, s in down_peers.items()
+        ]
     pending = [s for s in region.peers if s in region.reported_pending]
     if pending:
         view["pending_peers"] = [_build_peer(region, store) for store in pending]
@@ -73,8 +75,8 @@ def measure_flow(world: World, region: Region) -> tuple[float, float]:
     load = world.workload
     if region.id in world.routes.lost_regions:
         return 0.0, 0.0
-    own = max(0.0, sum(load.served_ops.values()) - load.foreign_ops)
-    ops = own * region.weight + load.foreign_loads.calculate_region_ops(region.id, load.foreign_ops)
+    own_ops = max(0.0, sum(load.served_ops.values()) - load.foreign_ops)
+    ops = own_ops * region.weight + load.foreign_loads.calculate_region_ops(region.id, load.foreign_ops)
     share = world.spec.read_share
     return ops * share, ops * (1 - share)
 
@@ -92,8 +94,8 @@ def find_region(world: World, key: bytes) -> Region | None:
 
 def list_regions_in_range(world: World, key: bytes, end: bytes, limit: int) -> list[Region]:
     """List the regions from `key` on, in key order; a limit below 1 means the default."""
-    ordered = sorted(world.raft.regions.values(), key=lambda r: r.start)
-    regions_in_range = [r for r in ordered if (not r.end or r.end > key) and (not end or r.start < end)]
+    ordered_regions = sorted(world.raft.regions.values(), key=lambda r: r.start)
+    regions_in_range = [r for r in ordered_regions if (not r.end or r.end > key) and (not end or r.start < end)]
     return regions_in_range[: limit if 0 < limit <= MAX_LIMIT else DEFAULT_LIMIT]
 
 
@@ -127,8 +129,8 @@ def rank_regions(world: World, measure_name: str, limit: int) -> list[Region]:
             "version": region.version,
         }[measure_name]
 
-    ordered = sorted(world.raft.regions.values(), key=get_measure, reverse=True)
-    return ordered[: limit if limit > 0 else DEFAULT_LIMIT]
+    ordered_regions = sorted(world.raft.regions.values(), key=get_measure, reverse=True)
+    return ordered_regions[: limit if limit > 0 else DEFAULT_LIMIT]
 
 
 def count_region_sizes(world: World) -> list[dict[str, int]]:
@@ -142,14 +144,14 @@ def count_region_sizes(world: World) -> list[dict[str, int]]:
 def build_hot_stores(world: World) -> dict[str, dict[str, float]]:
     """Build `/hotspot/stores`: the flows of each store, per second."""
     share = world.spec.read_share
-    served = {str(s): world.workload.served_ops.get(s, 0.0) for s in world.stores}
+    served_ops = {str(s): world.workload.served_ops.get(s, 0.0) for s in world.stores}
     return {
-        "bytes-write-rate": {s: round(o * (1 - share) * BYTES_IN) for s, o in served.items()},
-        "bytes-read-rate": {s: round(o * share * BYTES_OUT) for s, o in served.items()},
-        "keys-write-rate": {s: round(o * (1 - share)) for s, o in served.items()},
-        "keys-read-rate": {s: round(o * share) for s, o in served.items()},
-        "query-write-rate": {s: round(o * (1 - share)) for s, o in served.items()},
-        "query-read-rate": {s: round(o * share) for s, o in served.items()},
+        "bytes-write-rate": {s: round(o * (1 - share) * BYTES_IN) for s, o in served_ops.items()},
+        "bytes-read-rate": {s: round(o * share * BYTES_OUT) for s, o in served_ops.items()},
+        "keys-write-rate": {s: round(o * (1 - share)) for s, o in served_ops.items()},
+        "keys-read-rate": {s: round(o * share) for s, o in served_ops.items()},
+        "query-write-rate": {s: round(o * (1 - share)) for s, o in served_ops.items()},
+        "query-read-rate": {s: round(o * share) for s, o in served_ops.items()},
     }
 
 

@@ -84,8 +84,8 @@ class PdPort:
                 else answer_text(405, "Method Not Allowed")
             )
         if question.path == "/v3/kv/range":
-            asked = parse_body(question)
-            return asked if isinstance(asked, WireAnswer) else answer_etcd_range(self.world, asked)
+            request_body = parse_body(question)
+            return request_body if isinstance(request_body, WireAnswer) else answer_etcd_range(self.world, request_body)
         if question.path.startswith("/pd/api/v2/"):
             return self._answer_v2(question)
         if not question.path.startswith(API_PREFIX + "/"):
@@ -117,19 +117,19 @@ class PdPort:
         return answer_pretty(build_health(outcomes))
 
     async def _ping_member(self, other: PdMember) -> bool:
-        left = PING_TIMEOUT_S
-        while left > 0:
+        remaining_s = PING_TIMEOUT_S
+        while remaining_s > 0:
             reach = check_member_connection(self.world.fabric, self.member, other)
             if reach is ConnectionState.OK:
                 return other.phase is MemberPhase.SERVING
             if reach in (ConnectionState.GONE, ConnectionState.REFUSED, ConnectionState.NO_NAME):
                 # tests/records/kill_pd_leader: about one answer in twelve took the whole time-out
-                slow = reach is ConnectionState.GONE and left == PING_TIMEOUT_S and self.chance.random() < 0.08
+                slow = reach is ConnectionState.GONE and remaining_s == PING_TIMEOUT_S and self.chance.random() < 0.08
                 await self.clock.sleep(PING_TIMEOUT_S if slow else 0.02)
                 return False
             await self.clock.sleep(POLL_PERIOD_S)
             self.clock.sync()
-            left -= POLL_PERIOD_S
+            remaining_s -= POLL_PERIOD_S
         return False
 
     async def _answer_as_follower(self, path: str) -> WireAnswer:
@@ -171,11 +171,11 @@ class PdPort:
 
     async def _wait_for_leader(self) -> bool:
         """Wait up to 3 s until a leader is known."""
-        left = LEADER_WAIT_S
-        while self.member.leader is None and left > 0:
+        remaining_s = LEADER_WAIT_S
+        while self.member.leader is None and remaining_s > 0:
             await self.clock.sleep(POLL_PERIOD_S)
             self.clock.sync()
-            left -= POLL_PERIOD_S
+            remaining_s -= POLL_PERIOD_S
         return self.member.leader is not None
 
     async def _redirect_to_leader(

@@ -131,9 +131,9 @@ def _calculate_region_score(meta: StoreMeta, size: int) -> float:
 def build_stores(world: World, metas: list[StoreMeta], chance: Random) -> dict[str, Any]:
     """Build `/stores`, in a different order each time, because PD iterates over a map."""
     pending = count_pending_peers(world)
-    shown = [build_store(world, m, pending) for m in metas]
-    chance.shuffle(shown)
-    return {"count": len(shown), "stores": shown}
+    store_rows = [build_store(world, m, pending) for m in metas]
+    chance.shuffle(store_rows)
+    return {"count": len(store_rows), "stores": store_rows}
 
 
 def build_trend(world: World) -> dict[str, Any]:

@@ -218,8 +218,8 @@ def _add_requests(node: StoreNode, page: MetricsPage) -> None:
 
 def _add_network(world: World, node: StoreNode, page: MetricsPage) -> None:
     name = "tikv_raftstore_inspect_network_duration_seconds"
-    seen = world.inspections
-    rows = [key for key in seen.count if key[0] == node.id]
+    histogram = world.inspections
+    rows = [key for key in histogram.count if key[0] == node.id]
     if not rows:
         return
     page.begin_family(name, "histogram", "Bucketed histogram of inspect network duration.")
@@ -227,9 +227,14 @@ def _add_network(world: World, node: StoreNode, page: MetricsPage) -> None:
         key = (source, target)
         now = world.now
         labels = {"source": str(source), "target": str(target)}
-        counts = [m.get_value(now) for m in seen.buckets[key]]
+        counts = [m.get_value(now) for m in histogram.buckets[key]]
         page.add_histogram(
-            name, labels, RTT_BOUNDS_S, counts, seen.count[key].get_value(now), seen.seconds[key].get_value(now)
+            name,
+            labels,
+            RTT_BOUNDS_S,
+            counts,
+            histogram.count[key].get_value(now),
+            histogram.seconds[key].get_value(now),
         )
 
 

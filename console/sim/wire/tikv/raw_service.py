@@ -59,8 +59,12 @@ def _get_expected(asked: Any) -> bytes | None:
 
 
 def _format_swap(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
-    met = found.get(asked.key)
-    return {"succeed": met == _get_expected(asked), "previous_not_exist": met is None, "previous_value": met}
+    current_value = found.get(asked.key)
+    return {
+        "succeed": current_value == _get_expected(asked),
+        "previous_not_exist": current_value is None,
+        "previous_value": current_value,
+    }
 
 
 def _format_scan(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
@@ -147,10 +151,10 @@ class RawService:
         return self._server._protocol_factory()
 
     async def _answer(self, name: str, stream: Stream[Any, Any]) -> None:
-        if (asked := await stream.recv_message()) is None:
+        if (request := await stream.recv_message()) is None:
             return
-        check_cluster_id(asked, self._clock.world.pd.id)
-        await stream.send_message(format_response(name, asked, await self._serve(parse_request(name, asked))))
+        check_cluster_id(request, self._clock.world.pd.id)
+        await stream.send_message(format_response(name, request, await self._serve(parse_request(name, request))))
 
     async def _serve(self, request: RawRequest) -> RawAnswer:
         """Half of the network's delay passes before the store sees the request, and half after it has answered."""

@@ -58,8 +58,8 @@ class StatusPort:
 
     def draw_cpu_delay(self) -> float:
         """Draw how long a throttled process waits for its next CPU period (docs/facts/tikv.md 5.1 row 19)."""
-        throttled = self.world.usages[self.node.container.id].meters["throttled"].rate / 10
-        if throttled <= 0 or self.chance.random() > throttled:
+        throttled_share = self.world.usages[self.node.container.id].meters["throttled"].rate / 10
+        if throttled_share <= 0 or self.chance.random() > throttled_share:
             return 0.0
         return self.chance.uniform(0.0, 0.09)
 
@@ -147,7 +147,7 @@ class StatusPort:
 
     def _build_region(self, region: Region) -> dict[str, Any]:
         """Build this store's own view of the region (docs/facts/tikv.md 3.1)."""
-        mine = region.peers[self.node.id]
+        own_peer = region.peers[self.node.id]
         leads = region.leader == self.node.id
         heard = leads or (bool(region.leader) and self.world.raft.is_linked(self.node.id, region.leader))
         if leads:
@@ -169,8 +169,8 @@ class StatusPort:
                 }
             },
             "raft_status": {
-                "id": mine,
-                "hard_state": {"term": region.term, "vote": mine if leads else 0, "commit": 10 + region.term},
+                "id": own_peer,
+                "hard_state": {"term": region.term, "vote": own_peer if leads else 0, "commit": 10 + region.term},
                 "soft_state": {"leader_id": region.peers.get(region.leader, 0) if heard else 0, "raft_state": role},
                 "applied": 10 + region.term,
                 "progress": {
