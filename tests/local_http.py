@@ -15,7 +15,7 @@ CLOSE, HANG = 0, -1
 
 
 @dataclass(frozen=True)
-class LocalAnswer:
+class LocalResponse:
     """An answer to one request. `status` can be CLOSE (no answer) or HANG (none until the test is over)."""
 
     status: int = 200
@@ -34,9 +34,9 @@ class LocalRequest:
 class LocalHttp:
     """The behaviour of the server: it gives `answers` in turn, then `usual` for ever."""
 
-    def __init__(self, *answers: LocalAnswer | int, baseline: LocalAnswer | None = None) -> None:
-        self.answers = [LocalAnswer(a) if isinstance(a, int) else a for a in answers]
-        self.baseline = baseline or LocalAnswer()
+    def __init__(self, *answers: LocalResponse | int, baseline: LocalResponse | None = None) -> None:
+        self.answers = [LocalResponse(a) if isinstance(a, int) else a for a in answers]
+        self.baseline = baseline or LocalResponse()
         self.asked: list[LocalRequest] = []
         self.ended = threading.Event()
         self._came = threading.Condition()
@@ -54,7 +54,7 @@ class LocalHttp:
 
         assert await asyncio.to_thread(wait), f"{len(self.asked)} of {count} requests came"
 
-    def take(self, asked: LocalRequest) -> LocalAnswer:
+    def take(self, asked: LocalRequest) -> LocalResponse:
         with self._came:
             self.asked.append(asked)
             self._came.notify_all()

@@ -37,10 +37,10 @@ class Cap:
         return f"{self.most_bytes / 1e6:g} MB" if self.most_bytes >= 100_000 else f"{self.most_bytes:,} bytes"
 
 
-PD_ANSWER = Cap(8_000_000, 500_000)  # `/stores` of a thousand stores is about 1 MB; 12,000 regions are 8 MB
-ENGINE_ANSWER = Cap(8_000_000)  # a list of a thousand containers is about 2 MB
+PD_RESPONSE = Cap(8_000_000, 500_000)  # `/stores` of a thousand stores is about 1 MB; 12,000 regions are 8 MB
+ENGINE_RESPONSE = Cap(8_000_000)  # a list of a thousand containers is about 2 MB
 ENGINE_PIECE = Cap(1_000_000)  # one piece of a log or of events, as the engine sends them
-HOST_ANSWER = Cap(2_000_000)  # the output of a script on a host: the end of a log, or the sockets of a process
+HOST_RESPONSE = Cap(2_000_000)  # the output of a script on a host: the end of a log, or the sockets of a process
 LAST_OUTPUT = Cap(1_000_000, 5_000)  # the end of a dead server's output, and its lines; Go dumps every goroutine
 LONG_DUMPS = (Cap(6_000_000, 40_000), Cap(32_000_000, 400_000))  # the same, read in turn while a dump is longer
 METRICS_PAGE = Cap(6_000_000)  # a store of a few thousand regions serves about 1 MB
@@ -50,9 +50,9 @@ RECORD_LINE = Cap(4_000_000, 50_000)  # `/stores` of a thousand stores has 15,00
 SETTINGS_FILE = Cap(100_000, 20_000)
 SECRET_FILE = Cap(64_000)  # a key, a token, an address
 KUBECONFIG = Cap(2_000_000, 100_000)  # all contexts of a large company; also what its plugins answer
-KUBE_ANSWER = Cap(64_000_000, 5_000_000)  # a list of a thousand pods is 4 to 10 MB
+KUBE_RESPONSE = Cap(64_000_000, 5_000_000)  # a list of a thousand pods is 4 to 10 MB
 KUBE_OBJECT = Cap(4_000_000, 200_000)  # one object of a watch; the API server stores 1.5 MB at most
-WEB_API = Cap(1_000_000, 50_000)  # an answer of PagerDuty, Discord or Vault
+WEB_API = Cap(1_000_000, 50_000)  # a response of PagerDuty, Discord or Vault
 GITHUB_ANSWER = Cap(8_000_000)  # a page of changed files with their patches; a file of 1 MB in Base64
 WEBHOOK_BODY = Cap(1_000_000, 100_000)  # a request from a chat
 GITHUB_DELIVERY = Cap(26_300_000, 3_000_000)  # GitHub sends up to 25 MB (docs/facts/platforms.md 2.1)

@@ -59,11 +59,11 @@ def _read_from_vault(reference: str, environ: Mapping[str, str]) -> str:
         raise MissingSecretError(f"vault:{reference} needs VAULT_TOKEN")
     address = environ.get("VAULT_ADDR", DEFAULT_VAULT_ADDRESS).rstrip("/")
     try:
-        answer = call_api("GET", f"{address}/v1/{path.strip('/')}", headers={"X-Vault-Token": token})
+        response = call_api("GET", f"{address}/v1/{path.strip('/')}", headers={"X-Vault-Token": token})
     except ApiError as error:
         message = f"answered {error.status}" if error.status else str(error)
         raise MissingSecretError(f"vault:{reference}: Vault {message}") from error
-    data = read_mapping(read_mapping(answer).get("data"))
+    data = read_mapping(read_mapping(response).get("data"))
     fields = read_mapping(data.get("data")) or data  # version 2 has another `data` within
     if not isinstance(fields.get(key), str) or not fields[key]:
         raise MissingSecretError(f"vault:{reference}: the secret has no text field of that name")

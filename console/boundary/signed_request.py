@@ -53,15 +53,15 @@ def _find_owner(connection: socket.socket) -> int | None:
                 _MESSAGE_HEADER.pack(_MESSAGE_HEADER.size + len(question), _SOCK_DIAG_BY_FAMILY, _REQUEST_FLAG, 0, 0)
                 + question
             )
-            answer = kernel.recv(4096)
+            response = kernel.recv(4096)
     except OSError:
         return None
     if (
-        len(answer) < _OWNER_OFFSET + _OWNER_FIELDS.size
-        or _MESSAGE_HEADER.unpack_from(answer)[1] != _SOCK_DIAG_BY_FAMILY
+        len(response) < _OWNER_OFFSET + _OWNER_FIELDS.size
+        or _MESSAGE_HEADER.unpack_from(response)[1] != _SOCK_DIAG_BY_FAMILY
     ):
         return None
-    uid, inode = _OWNER_FIELDS.unpack_from(answer, _OWNER_OFFSET)
+    uid, inode = _OWNER_FIELDS.unpack_from(response, _OWNER_OFFSET)
     return int(uid) if inode else None
 
 

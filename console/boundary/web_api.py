@@ -19,7 +19,7 @@ class ApiError(Exception):
     """A request without a usable answer.
 
     Args:
-        status: 0 if there was no answer.
+        status: 0 if there was no response.
         wait_s: The pause that the service asked for.
         final: Another attempt would fail too.
     """

@@ -31,7 +31,7 @@ from console.model.observation import (
     OWN_LOAD,
     PLATFORM_SOURCES,
     YCSB,
-    HttpAnswer,
+    HttpResponse,
     Observation,
     Reach,
 )
@@ -51,18 +51,18 @@ _Folder = Callable[[Cluster, Observation], Cluster]
 
 def _fold_probe(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `status`, `direct` or `tcp`. A component of no known role is taken for a store that PD has not named yet."""
-    answer = HttpAnswer.parse(obs.data)
+    response = HttpResponse.parse(obs.data)
     instance = cluster.instances.get(obs.src)
     is_guess = instance is not None and instance.role.traits.is_port_guessed and obs.src not in cluster.probes
-    if is_guess and answer.reach is not Reach.OK:
+    if is_guess and response.reach is not Reach.OK:
         return cluster
     if obs.src not in cluster.stores or obs.src in cluster.members:
         role = find_role(cluster, obs.src)
         if role is Role.PD and obs.kind != "status":
-            return pd.fold_answer(cluster, obs, obs.kind)[0]
+            return pd.fold_response(cluster, obs, obs.kind)[0]
         if role not in PLAIN_ROLES:
             cluster = add_store(cluster, cluster.stores.get(obs.src) or Store(obs.src))
-    return add_answer(cluster, obs, obs.kind, answer)
+    return add_answer(cluster, obs, obs.kind, response)
 
 
 def _fold_tick(cluster: Cluster, obs: Observation) -> Cluster:

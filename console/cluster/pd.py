@@ -17,9 +17,9 @@ from console.model.component import Role
 from console.model.component_health import is_stranger
 from console.model.finite_number import parse_whole
 from console.model.health_problems import LEAVING_STATES, is_leaving
-from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
-from console.tikv.pd_answers import find_superseded
+from console.tikv.pd_responses import find_superseded
 
 from .servers import add_answer
 
@@ -83,7 +83,7 @@ _LEADER_ENDPOINTS = ("stores", "members")  # answered by the leader, even if ano
 # docs/facts/tikv.md 0.8: PD knows stores only by their heartbeats, which arrive every ten seconds, and a new leader
 # begins with data that was stored minutes ago. Two periods, because the first heartbeat may go to the old leader.
 OLD_HEARTBEATS_S = 25.0
-STALE_LEADER_S = 2.0  # for so long after a change, an answer may still name the old leader (measured: 0.4 s)
+STALE_LEADER_S = 2.0  # for so long after a change, a response may still name the old leader (measured: 0.4 s)
 CLOCK_TOLERANCE_S = 2.0  # two clocks cannot be compared more exactly by polling
 CLOCK_JUMP_S = 12.5  # at its start the estimate of PD's clock is wrong by one heartbeat period at most
 REGION_HEARTBEAT_S = 70.0  # and the time for its way
@@ -109,20 +109,20 @@ def _add_member(cluster: Cluster, member: Member) -> Cluster:
     return replace(cluster, members={**cluster.members, member.name: member})
 
 
-def fold_answer(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cluster, HttpAnswer]:
-    """Fold one answer of one endpoint into the asked member; return the answer too."""
-    answer = HttpAnswer.parse(obs.data)
+def fold_response(cluster: Cluster, obs: Observation, endpoint: str) -> tuple[Cluster, HttpResponse]:
+    """Fold one answer of one endpoint into the asked member; return the response too."""
+    response = HttpResponse.parse(obs.data)
     member = _get_member(cluster, obs.src)
     if endpoint in _LEADER_ENDPOINTS:
-        member = replace(member, error_code=answer.status if answer.reach is Reach.ERROR else None)
-    return add_answer(_add_member(cluster, member), obs, endpoint, answer), answer
+        member = replace(member, error_code=response.status if response.reach is Reach.ERROR else None)
+    return add_answer(_add_member(cluster, member), obs, endpoint, response), response
 
 
 def is_pd_leader_known(cluster: Cluster) -> bool:
     """Return whether the latest answers that need the PD leader can be taken as current.
 
-    A record that omits repeated answers also omits that an answer is pending. Therefore the last good answer of one
-    member is out of date if another member has since got silence or an error instead of the leader's answer.
+    A record that omits repeated answers also omits that a response is pending. Therefore the last good response of one
+    member is out of date if another member has since got silence or an error instead of the leader's response.
     """
     probes = [p for n in cluster.members for k in _LEADER_ENDPOINTS if (p := cluster.get_probes(n).get(k))]
     good = [p.at for p in probes if p.reach is Reach.OK]
@@ -135,10 +135,16 @@ def is_pd_leader_known(cluster: Cluster) -> bool:
 def fold_stores(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `stores`: a list of `{id, addr, state, last_heartbeat, leaders, regions, slow_score, ...}`, in any order."""
     was_leader_unknown = bool(cluster.members) and not is_pd_leader_known(cluster)
-    cluster, answer = fold_answer(cluster, obs, "stores")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, list) or not (answer.body or was_leader_unknown):
+    cluster, response = fold_response(cluster, obs, "stores")
+    if (
+        response.reach is not Reach.OK
+        or not isinstance(response.body, list)
+        or not (response.body or was_leader_unknown)
+    ):
         return cluster
-    rows = [r for r in answer.body[: caps.MAX_STORES] if isinstance(r, Mapping) and _read_int(r.get("id")) is not None]
+    rows = [
+        r for r in response.body[: caps.MAX_STORES] if isinstance(r, Mapping) and _read_int(r.get("id")) is not None
+    ]
     # A heartbeat older than the known one comes from another leader with older data.
     stores_by_id = _map_stores_by_id(cluster)
     ignores_older = cluster.pd_resumed is not None and obs.t - cluster.pd_resumed < OLD_HEARTBEATS_S
@@ -329,7 +335,7 @@ def _read_size(row: Mapping[str, Any], name: str) -> str | None:
 
 
 def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
-    """Set the PD leader named by a good answer; None or `{}` during an election changes nothing."""
+    """Set the PD leader named by a good response; None or `{}` during an election changes nothing."""
     if not name or name == cluster.leader:
         return cluster
     if name == cluster.previous_leader and t - cluster.leader_since < STALE_LEADER_S:
@@ -342,17 +348,17 @@ def _set_leader(cluster: Cluster, t: float, name: str | None) -> Cluster:
 
 def fold_members(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `members`: `{leader, etcd_leader, n, members}`. Every member that PD lists is kept, polled or not."""
-    cluster, answer = fold_answer(cluster, obs, "members")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "members")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    listed_members = answer.body.get("members")
+    listed_members = response.body.get("members")
     if isinstance(listed_members, Mapping):
-        cluster = replace(cluster, member_count=_read_int(answer.body.get("n")) or len(listed_members))
+        cluster = replace(cluster, member_count=_read_int(response.body.get("n")) or len(listed_members))
         cluster = _update_members(
             cluster, {str(k): str(v) for k, v in islice(listed_members.items(), caps.MAX_MEMBERS)}
         )
-    leader = find_member_component(cluster, _read_text(answer.body.get("leader")))
-    etcd_leader = find_member_component(cluster, _read_text(answer.body.get("etcd_leader")))
+    leader = find_member_component(cluster, _read_text(response.body.get("leader")))
+    etcd_leader = find_member_component(cluster, _read_text(response.body.get("etcd_leader")))
     member = replace(_get_member(cluster, obs.src), leader=leader, etcd_leader=etcd_leader)
     return _set_leader(_add_member(cluster, member), obs.t, leader)
 
@@ -387,10 +393,10 @@ def _update_members(cluster: Cluster, urls: Mapping[str, str]) -> Cluster:
 
 def fold_leader(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `leader`: the leader's name in the member's own memory (asked with follower handling), or null."""
-    cluster, answer = fold_answer(cluster, obs, "leader")
-    if answer.reach is not Reach.OK or not _are_names_known(cluster):
+    cluster, response = fold_response(cluster, obs, "leader")
+    if response.reach is not Reach.OK or not _are_names_known(cluster):
         return cluster
-    leader_name = _read_text(answer.body.get("name")) if isinstance(answer.body, Mapping) else None
+    leader_name = _read_text(response.body.get("name")) if isinstance(response.body, Mapping) else None
     name = find_member_component(cluster, leader_name)
     cluster = _add_member(cluster, replace(_get_member(cluster, obs.src), leader=name))
     # A member that was just resumed still claims the leadership it lost, so a name counts only if all members agree.
@@ -408,26 +414,26 @@ def _are_names_known(cluster: Cluster) -> bool:
 
 def fold_etcd(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `etcd`: `{leader, term, applied}` from the member's own memory. A new term is an election's first sign."""
-    cluster, answer = fold_answer(cluster, obs, "etcd")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "etcd")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
     member = _get_member(cluster, obs.src)
-    term = _read_int(answer.body.get("term"))
+    term = _read_int(response.body.get("term"))
     if term is not None and term != member.term:
         member = replace(member, term=term)
-    applied_index = _read_int(answer.body.get("applied"))
+    applied_index = _read_int(response.body.get("applied"))
     if applied_index != member.applied:
         member = replace(member, applied=applied_index, applied_at=obs.t)
-    member = replace(member, has_etcd_leader=answer.body.get("leader") not in (None, "", "0"))
+    member = replace(member, has_etcd_leader=response.body.get("leader") not in (None, "", "0"))
     return _add_member(cluster, member)
 
 
 def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `health`: `{member name: bool}` according to the asked member."""
-    cluster, answer = fold_answer(cluster, obs, "health")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "health")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    healthy = {str(k): v for k, v in answer.body.items() if isinstance(v, bool)}
+    healthy = {str(k): v for k, v in response.body.items() if isinstance(v, bool)}
     view = {find_member_component(cluster, k) or k: v for k, v in healthy.items()}
     member = _get_member(cluster, obs.src)
     since = {
@@ -438,15 +444,15 @@ def fold_health(cluster: Cluster, obs: Observation) -> Cluster:
 
 
 def fold_ping(cluster: Cluster, obs: Observation) -> Cluster:
-    """Fold `ping`: the member's own empty answer."""
-    return fold_answer(cluster, obs, "ping")[0]
+    """Fold `ping`: the member's own empty response."""
+    return fold_response(cluster, obs, "ping")[0]
 
 
 def fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `check/<kind>`: the number of regions that PD counts under this check."""
-    cluster, answer = fold_answer(cluster, obs, "check")
-    count = _read_int(answer.body)
-    if answer.reach is not Reach.OK or count is None:
+    cluster, response = fold_response(cluster, obs, "check")
+    count = _read_int(response.body)
+    if response.reach is not Reach.OK or count is None:
         return cluster
     kind = obs.kind.split("/", 1)[1]
     regions = cluster.regions
@@ -455,10 +461,10 @@ def fold_check(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `regions`: `{count, leaders: {store id: n}}` of the whole cluster."""
-    cluster, answer = fold_answer(cluster, obs, "regions")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "regions")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    leaders = answer.body.get("leaders")
+    leaders = response.body.get("leaders")
     count_by_id = read_mapping(leaders)
     by_id = {s.pd.id: name for name, s in cluster.stores.items() if s.pd}
     leaders_by_store = {
@@ -466,7 +472,7 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
         for store_id, count in count_by_id.items()
         if (number := parse_whole(store_id)) in by_id and isinstance(count, int)
     }
-    total = _read_int(answer.body.get("count"))
+    total = _read_int(response.body.get("count"))
     counts = [_read_int(count) or 0 for count in count_by_id.values()]
     # A new PD leader learns who leads a region from its next heartbeat, which an idle region sends once a minute.
     changes = (t for t in (cluster.pd_resumed, cluster.leader_changed) if t is not None)
@@ -478,21 +484,21 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_operators(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `operators`: PD's descriptions of its running operations."""
-    cluster, answer = fold_answer(cluster, obs, "operators")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, list):
+    cluster, response = fold_response(cluster, obs, "operators")
+    if response.reach is not Reach.OK or not isinstance(response.body, list):
         return cluster
-    running = tuple(str(x) for x in answer.body[:200])
+    running = tuple(str(x) for x in response.body[:200])
     since = cluster.operators_since if cluster.operators else obs.t
     return replace(cluster, operators=running, operators_since=since if running else None)
 
 
 def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `schedulers`: `{active: [name], paused: [name]}`."""
-    cluster, answer = fold_answer(cluster, obs, "schedulers")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "schedulers")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    names = answer.body.get("active")
-    config = {**cluster.config, "paused": answer.body.get("paused")}
+    names = response.body.get("active")
+    config = {**cluster.config, "paused": response.body.get("paused")}
     return replace(
         cluster,
         schedulers=tuple(sorted(str(x) for x in names)) if isinstance(names, list) else cluster.schedulers,
@@ -502,7 +508,7 @@ def fold_schedulers(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_config(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `config/<part>`: one part of PD's configuration."""
-    cluster, answer = fold_answer(cluster, obs, "config")
-    if answer.reach is not Reach.OK or not isinstance(answer.body, Mapping):
+    cluster, response = fold_response(cluster, obs, "config")
+    if response.reach is not Reach.OK or not isinstance(response.body, Mapping):
         return cluster
-    return replace(cluster, config={**cluster.config, obs.kind.split("/", 1)[1]: dict(answer.body)})
+    return replace(cluster, config={**cluster.config, obs.kind.split("/", 1)[1]: dict(response.body)})

@@ -25,7 +25,7 @@ from console.model.cluster import (
 from console.model.component import Role
 from console.model.component_health import Condition, evaluate_components, is_load_running
 from console.model.consistency import CheckPhase, CheckState
-from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
 
@@ -55,7 +55,7 @@ def fold_sql_metrics(cluster: Cluster, obs: Observation) -> Cluster:
 
 def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `sql-servers`: `[{addr, status_addr, alive}]` from PD's etcd, which keeps the entry of a dead TiDB."""
-    listed_servers = HttpAnswer.parse(obs.data).body
+    listed_servers = HttpResponse.parse(obs.data).body
     if not isinstance(listed_servers, list):
         return cluster
     rows = {str(row["addr"]): row for row in map(read_mapping, listed_servers[: caps.MAX_STORES]) if row.get("addr")}
@@ -234,30 +234,30 @@ NEW_RTT_WEIGHT = 0.05  # of one answer in the moving average of the round trips
 _TIMED_OUT = (Reach.SILENT, Reach.UNREACHABLE)
 
 
-def find_request_start(t: float, answer: HttpAnswer) -> float:
+def find_request_start(t: float, response: HttpResponse) -> float:
     """Return when the request for this answer was made; for a time-out the silence began then."""
-    if answer.reach not in _TIMED_OUT:
+    if response.reach not in _TIMED_OUT:
         return t
-    waited_s = SILENCE_S if answer.rtt_ms is None else answer.rtt_ms / 1000
+    waited_s = SILENCE_S if response.rtt_ms is None else response.rtt_ms / 1000
     return t - waited_s
 
 
-def add_answer(cluster: Cluster, obs: Observation, endpoint: str, answer: HttpAnswer) -> Cluster:
+def add_answer(cluster: Cluster, obs: Observation, endpoint: str, response: HttpResponse) -> Cluster:
     """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
     if not any(obs.src in known for known in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)):
         return cluster
     probes = cluster.get_probes(obs.src)
-    probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, answer)
+    probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, response)
     return replace(cluster, probes={**cluster.probes, obs.src: {**probes, endpoint: probe}})
 
 
-def update_probe(probe: Probe, t: float, answer: HttpAnswer) -> Probe:
+def update_probe(probe: Probe, t: float, response: HttpResponse) -> Probe:
     """Return the probe after one more answer."""
-    if answer.reach is Reach.UNKNOWN:  # no information: the previous state neither ends nor is confirmed
-        return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=answer.detail)
-    ok = answer.reach is Reach.OK
-    start = find_request_start(t, answer)
-    if answer.reach is probe.reach:
+    if response.reach is Reach.UNKNOWN:  # no information: the previous state neither ends nor is confirmed
+        return replace(probe, at=t if probe.reach is Reach.UNKNOWN else probe.at, detail=response.detail)
+    ok = response.reach is Reach.OK
+    start = find_request_start(t, response)
+    if response.reach is probe.reach:
         since = probe.since
     elif probe.reach is Reach.UNKNOWN:
         since = start
@@ -265,22 +265,22 @@ def update_probe(probe: Probe, t: float, answer: HttpAnswer) -> Probe:
         since = max(start, probe.since)  # a slow request may have begun before the state that it ends
     first_miss = start if probe.down_since is None else probe.down_since
     baseline = probe.baseline_rtt_ms
-    rtt = answer.rtt_ms
+    rtt = response.rtt_ms
     if ok and rtt is not None:
         baseline = rtt if baseline is None else baseline + (rtt - baseline) * NEW_RTT_WEIGHT
     return Probe(
-        reach=answer.reach,
+        reach=response.reach,
         since=since,
         at=t,
         last_ok=t if ok else probe.last_ok,
         rtt_ms=rtt if ok else probe.rtt_ms,
         baseline_rtt_ms=baseline,
-        detail="" if ok else answer.detail[:200],
+        detail="" if ok else response.detail[:200],
         misses=0 if ok else probe.misses + 1,
         down_since=None if ok else first_miss,
         missed_at=probe.missed_at if ok else t,
-        resent=probe.resent + answer.resent,
-        path_ms=answer.path_ms if answer.path_ms is not None else probe.path_ms,
+        resent=probe.resent + response.resent,
+        path_ms=response.path_ms if response.path_ms is not None else probe.path_ms,
     )
 
 

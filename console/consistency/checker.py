@@ -106,9 +106,9 @@ def check_history(
 def _is_set(operations: list[Operation], model: Model) -> bool:
     if write := next((each for each in operations if each.function != "read"), None):
         return write.function == "add"
-    answers = [each.value for each in operations if each.outcome is OperationOutcome.DONE and each.value is not None]
+    responses = [each.value for each in operations if each.outcome is OperationOutcome.DONE and each.value is not None]
     is_expected = model is Model.SET or operations[0].key is not None
-    return is_expected and all(isinstance(answer, list | tuple) for answer in answers)
+    return is_expected and all(isinstance(response, list | tuple) for response in responses)
 
 
 def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:

@@ -27,7 +27,7 @@ MAX_RANGES = 30
 # In PD's etcd: a running TiDB announces itself under the first, and every one that ever ran has left the second.
 _TIDB_PREFIXES = (b"/topology/tidb/", b"/tidb/")
 _HAS_TIDB = "a TiDB has registered with PD, and raw writes would damage its transactional data"
-# The key `y` has only a line for its answer, so the remedy for the load comes first.
+# The key `y` has only a line for its response, so the remedy for the load comes first.
 _NOT_KNOWN_RAW_BY_WRITER = {
     "check": "the cluster is not known to be raw; if it holds raw data only, say so: `:check raw`, `--raw`, or "
     "`raw = true` under [safety]",
@@ -135,10 +135,10 @@ async def _has_registered_tidb(lab: Lab) -> bool:
     """Raises NoConsentError if PD does not say."""
     for prefix in _TIDB_PREFIXES:
         key, end = (base64.b64encode(bound).decode() for bound in (prefix, prefix + b"\xff"))
-        answer = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
-        if not answer.ok or "header" not in read_mapping(answer.body):
-            raise NoConsentError(f"PD does not say whether a TiDB has registered ({answer.failure})")
-        if read_list(answer.body.get("kvs")):
+        response = await lab.pd.request_any("POST", "/v3/kv/range", {"key": key, "range_end": end, "limit": 1}, api="")
+        if not response.ok or "header" not in read_mapping(response.body):
+            raise NoConsentError(f"PD does not say whether a TiDB has registered ({response.failure})")
+        if read_list(response.body.get("kvs")):
             return True
     return False
 

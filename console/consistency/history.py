@@ -367,8 +367,8 @@ class History:
             other_model = Model.REGISTER if self._model is Model.SET else Model.SET
             place = self.name_place(writes[0].began)
             raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other_model}")
-        answers = [each for each in self.operations if each.function == "read" and each.value is not None]
-        of_sets = [each for each in answers if is_set_by_key.get(each.key)]
+        responses = [each for each in self.operations if each.function == "read" and each.value is not None]
+        of_sets = [each for each in responses if is_set_by_key.get(each.key)]
         if of_sets and not any(type(each.value) is tuple for each in of_sets):
             raise HistoryError(f"{self.name_place(of_sets[0].ended)}: the read of a set is a list of its elements")
 

@@ -46,10 +46,10 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
         missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
         if not missing:
             return
-        answer = await cluster.ask_pd(
+        response = await cluster.ask_pd(
             "POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2
         )
-        failure = "they are still in one region" if answer.ok else answer.failure
+        failure = "they are still in one region" if response.ok else response.failure
         await asyncio.sleep(RETRY_S)
     raise PlatformError(f"PD did not split the key ranges ({failure})")
 

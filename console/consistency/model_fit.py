@@ -50,7 +50,7 @@ def describe_event_mismatch(function: str, asked: Any, answered: Any, outcome: O
             if has_same_key or outcome is not OperationOutcome.DONE
             else "this read does not end with its [key, value]"
         )
-    # Some tools copy the answer of a read into its invocation.
+    # Some tools copy the response of a read into its invocation.
     return None if outcome is OperationOutcome.DONE and asked == answered else "this read is invoked with an argument"
 
 

@@ -114,7 +114,7 @@ class CheckProcess:
             self._report()
             self._recorder = None
             analysis = self._state.analysis
-            if analysis.verdict is not Verdict.VIOLATED:  # no answer of another cluster is in the history
+            if analysis.verdict is not Verdict.VIOLATED:  # no response of another cluster is in the history
                 analysis = replace(analysis, verdict=Verdict.NOT_TESTED, reason="its cluster is gone")
             self._state = replace(self._state, analysis=analysis)
 

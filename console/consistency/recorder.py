@@ -169,7 +169,7 @@ class Recorder:
         return len(unread_keys) if is_bank_read else len(unread_keys) + 1
 
     def evaluate(self) -> Analysis:
-        """Check the keys that have changed. A write that still waits for its answer counts as unknown."""
+        """Check the keys that have changed. A write that still waits for its response counts as unknown."""
         if self._violation is None:
             for key in self._changed:
                 waiting_operations = (
@@ -269,7 +269,7 @@ class Recorder:
                 key.seen = value if isinstance(value, int) else None
         if result.outcome is OperationOutcome.DONE:
             part.is_unreachable = False
-        # A read changes nothing, so one without an answer was not done.
+        # A read changes nothing, so one without a response was not done.
         outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
         self._end(key, replace(operation, value=value, outcome=outcome, node=result.store))
         return outcome is OperationOutcome.DONE

@@ -40,22 +40,22 @@ async def list_clusters(lab: Lab, instances: Sequence[InstanceFacts]) -> list[Li
 async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list[ListedCluster]:
     running_members = [c for c in instances if c.role is Role.PD and c.running and not c.paused]
     urls = {c.service: url for c in running_members if (url := lab.build_url(c, PD_PORT))}
-    answers = await asyncio.gather(
+    responses = await asyncio.gather(
         *(lab.pd.request_member(n, url, "GET", f"{PD_API}/members") for n, url in urls.items())
     )
-    ids = {answer.member: read_cluster_id(answer.body) for answer in answers}
-    answer_by_id = {ids[answer.member]: answer for answer in answers if ids[answer.member]}
+    ids = {response.member: read_cluster_id(response.body) for response in responses}
+    answer_by_id = {ids[response.member]: response for response in responses if ids[response.member]}
     if len(answer_by_id) < 2:
         return []
     book = AddressBook(instances)
     clusters = []
-    for cluster_id, answer in answer_by_id.items():
-        named_components = {book.find_component(url) for url in _list_client_urls(answer.body)}
+    for cluster_id, response in answer_by_id.items():
+        named_components = {book.find_component(url) for url in _list_client_urls(response.body)}
         # A member that answers tells its own cluster. One that does not belongs to the cluster that names it.
         silent = {name for name in named_components if name and not ids.get(name)}
         answering_members = {name for name, reported_id in ids.items() if reported_id == cluster_id}
         members = tuple(c for c in instances if c.role is Role.PD and c.service in answering_members | silent)
-        stores = await lab.pd.request_member(answer.member, urls[answer.member], "GET", f"{PD_API}/stores")
+        stores = await lab.pd.request_member(response.member, urls[response.member], "GET", f"{PD_API}/stores")
         own_services = {member.service for member in members}
         clients = {c.service for c in instances if own_services & set(map(book.find_component, _list_addresses(c)))}
         listed_stores = {
@@ -65,13 +65,13 @@ async def _request_members(lab: Lab, instances: Sequence[InstanceFacts]) -> list
     return sorted(clusters, key=lambda cluster: cluster.members[0].service)
 
 
-def _list_client_urls(members_answer: object) -> list[str]:
-    members = map(read_mapping, read_list(read_mapping(members_answer).get("members")))
+def _list_client_urls(members_response: object) -> list[str]:
+    members = map(read_mapping, read_list(read_mapping(members_response).get("members")))
     return [str(url) for member in members for url in read_list(member.get("client_urls"))]
 
 
-def _list_store_addresses(stores_answer: object) -> list[str]:
-    rows = map(read_mapping, read_list(read_mapping(stores_answer).get("stores")))
+def _list_store_addresses(stores_response: object) -> list[str]:
+    rows = map(read_mapping, read_list(read_mapping(stores_response).get("stores")))
     return [str(read_mapping(row.get("store")).get("address")) for row in rows]
 
 

@@ -25,7 +25,7 @@ MAX_DURATION_S = 600.0
 MIN_DURATION_S = 1.0
 MAX_MISSED_PERIODS = 3
 DEFAULT_PERIOD_S = 2.0
-LATE_ANSWER_S = 2.0  # how long the answer of the last period may still be on its way
+LATE_ANSWER_S = 2.0  # how long the response of the last period may still be on its way
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,7 @@ from .log_limit import LOG_LIMIT, describe_log_limit, plan_log_limit
 from .own_load import OWN_LOAD_KINDS, OwnLoadKind, find_own_load
 from .pd.down_time import DOWN_TIME, describe_down_time, plan_down_time
 from .pd.slow_store_eviction import WARNING, plan_release
-from .pd_queries import SHARED_ANSWER_S, RegionHolders
+from .pd_queries import SHARED_RESPONSE_S, RegionHolders
 from .platform import get_platform
 from .replica_shortage import ReplicaShortage
 from .target_selection import SelectorError, parse_region, select_sides, select_targets
@@ -176,7 +176,7 @@ class InjectionPlanner:
         deadline = loop.time() + REPLICA_WAIT_S
         situation = await self._read_situation(kind, request, *read_cluster())
         while guard.is_refused_only_for_replicas(situation) and loop.time() < deadline:
-            await asyncio.sleep(SHARED_ANSWER_S)
+            await asyncio.sleep(SHARED_RESPONSE_S)
             situation = await self._read_situation(kind, request, *read_cluster())
         return situation
 

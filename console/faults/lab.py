@@ -51,7 +51,7 @@ class Machine:
     clock: float | None  # its time in Unix seconds when it was asked, if it told
 
 
-class _SharedAnswer(NamedTuple):
+class _SharedResponse(NamedTuple):
     """A question that is open or answered, for every caller who has it too."""
 
     asked_at: float  # on the loop's clock
@@ -106,7 +106,7 @@ class Lab(ABC):
         self.pd = PdClient(self._list_members, ASK_TIMEOUT_S, tls)  # asks the members that run
         self.pd_queries = PdQueries(self)
         self.folder: Path | None = None  # the data folder with the journal of this lab
-        self._answers: dict[str, _SharedAnswer] = {}
+        self._answers: dict[str, _SharedResponse] = {}
         self._cleanups: set[asyncio.Task[Any]] = set()  # tasks that remove helper containers
 
     @property
@@ -240,38 +240,38 @@ class Lab(ABC):
     async def request_once(
         self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
     ) -> T:
-        """Return the answer to a question; callers within `keep_s` of the first share it.
+        """Return the response to a question; callers within `keep_s` of the first share it.
 
         An error is raised and not kept.
         """
-        shared_answer = self._answers.get(question)
+        shared_response = self._answers.get(question)
         if (
-            shared_answer is None
-            or shared_answer.task.cancelled()
-            or read_loop_time() - shared_answer.asked_at > keep_s
+            shared_response is None
+            or shared_response.task.cancelled()
+            or read_loop_time() - shared_response.asked_at > keep_s
         ):
-            shared_answer = _SharedAnswer(read_loop_time(), asyncio.create_task(ask(), name=question))
-            self._answers[question] = shared_answer
-            shared_answer.task.add_done_callback(partial(self._forget_error, question))
-        await asyncio.wait({shared_answer.task})  # `shield` would log the error of a task whose caller has gone
-        answer: T = shared_answer.task.result()
-        return answer
+            shared_response = _SharedResponse(read_loop_time(), asyncio.create_task(ask(), name=question))
+            self._answers[question] = shared_response
+            shared_response.task.add_done_callback(partial(self._forget_error, question))
+        await asyncio.wait({shared_response.task})  # `shield` would log the error of a task whose caller has gone
+        response: T = shared_response.task.result()
+        return response
 
     def _forget_error(self, question: str, task: asyncio.Task[Any]) -> None:
         """Drop an error at once, also where every caller has gone meanwhile."""
         has_failed = not task.cancelled() and task.exception() is not None
-        shared_answer = self._answers.get(question)
+        shared_response = self._answers.get(question)
         if (
-            has_failed and shared_answer is not None and shared_answer.task is task
+            has_failed and shared_response is not None and shared_response.task is task
         ):  # A newer task may have taken its place.
             self.forget(question)
 
     def forget(self, question: str) -> None:
-        """Drop the answer to a question, so that the next caller asks again."""
+        """Drop the response to a question, so that the next caller asks again."""
         self._answers.pop(question, None)
 
     def forget_answers(self) -> None:
-        """Drop all answers, because the cluster has been replaced."""
+        """Drop all responses, because the cluster has been replaced."""
         self._answers.clear()
 
     def start_cleanup(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -301,12 +301,12 @@ class Lab(ABC):
         base = self.build_url(instance, port) if port else None
         if base is None:
             return True, f"{instance.service}: no health port that can be reached from here, not checked"
-        answer = await self.pd.request_member(instance.service, base, "GET", path)
-        if answer.status == PROXY_FORBIDS:
+        response = await self.pd.request_member(instance.service, base, "GET", path)
+        if response.status == PROXY_FORBIDS:
             return True, f"{instance.service}: no right to ask its health port, not checked"
-        if not answer.status:
+        if not response.status:
             return False, f"{instance.service} does not answer {path}"
-        return answer.status < 500, f"{instance.service} answers {path} with {answer.status}"
+        return response.status < 500, f"{instance.service} answers {path} with {response.status}"
 
     async def _list_members(self) -> dict[str, str]:
         """Return the base addresses of the running PD members."""

@@ -46,18 +46,18 @@ class Preflights:
     async def check(self, kind: str, hosts: Collection[str] = ()) -> Availability:
         """Return whether one kind works on all of these hosts, or without them on any of the lab."""
         selected_hosts = list(hosts) or list(self._lab.hosts)
-        answers = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
-        failed = [a for a in answers if not a.ok]
-        works = not failed if hosts else len(failed) < len(answers)
+        responses = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
+        failed = [a for a in responses if not a.ok]
+        works = not failed if hosts else len(failed) < len(responses)
         return failed[0] if failed and not works else Availability(True)
 
     async def _check_host(self, kind: str, host: str) -> Availability:
         """Return whether one kind works on a host. If the check failed, the next call repeats it."""
         question = f"does {kind} work here {host}"
-        answer = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
-        if answer.reason.startswith(_FAILURE_PREFIX):
+        response = await self._lab.request_once(question, lambda: self._check_kind(self._kinds[kind], host))
+        if response.reason.startswith(_FAILURE_PREFIX):
             self._lab.forget(question)
-        return answer if answer.ok or not host else replace(answer, reason=f"on {host}: {answer.reason}")
+        return response if response.ok or not host else replace(response, reason=f"on {host}: {response.reason}")
 
     async def _check_kind(self, kind: FaultKind[Any, Any], host: str) -> Availability:
         try:

@@ -11,13 +11,13 @@ from console.model.component import Role
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at
-from console.tikv.pd_answers import AnswerError, find_superseded, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.pd_client import PdClient
+from console.tikv.pd_responses import ResponseError, find_superseded, reduce_flow, reduce_labels, reduce_stores
 from console.tikv.placement_rules import Placement, parse_placement
 
 from .replica_shortage import ReplicaShortage, find_short_regions
 
-SHARED_ANSWER_S = 0.5  # callers within this time share one answer of PD
+SHARED_RESPONSE_S = 0.5  # callers within this time share one answer of PD
 VERIFIED_STORES_PER_S = 500  # a long list of stores is shared for longer
 MEMBERS_CACHE_S = 3.0
 T = TypeVar("T")
@@ -39,7 +39,7 @@ class QueriedLab(Protocol):
         """Return the instances of all hosts that answer."""
 
     async def request_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
-        """Return the answer to a question; callers within `keep_s` of the first share it."""
+        """Return the response to a question; callers within `keep_s` of the first share it."""
 
 
 class PdQueries:
@@ -52,20 +52,20 @@ class PdQueries:
 
     async def find_region_stores(self, region: int) -> RegionHolders:
         """Return the stores that hold a peer of the region, and its leader, by service name. Raises PlatformError."""
-        answer = await self._request_pd(f"/region/id/{region}")
-        if answer is None:
+        response = await self._request_pd(f"/region/id/{region}")
+        if response is None:
             raise PlatformError("no PD member answers, so the region cannot be located")
-        if not isinstance(answer, dict) or answer.get("id") != region:  # PD answers with id 0 for an unknown region
+        if not isinstance(response, dict) or response.get("id") != region:  # PD answers with id 0 for an unknown region
             raise PlatformError(f"PD knows no region {region}")
         names = {s["id"]: s["component"] for s in await self.list_stores()}
-        holders = [names.get(p.get("store_id"), "") for p in answer.get("peers") or () if isinstance(p, dict)]
-        leader = answer.get("leader") or {}
+        holders = [names.get(p.get("store_id"), "") for p in response.get("peers") or () if isinstance(p, dict)]
+        leader = response.get("leader") or {}
         return RegionHolders(sorted(name for name in holders if name), names.get(leader.get("store_id")))
 
     async def find_hottest_store(self) -> str:
         """Return the store that gets most requests, by service name. Raises PlatformError."""
-        answer = await self._request_pd("/hotspot/stores")
-        flow = reduce_flow(answer)
+        response = await self._request_pd("/hotspot/stores")
+        flow = reduce_flow(response)
         if not flow:
             raise PlatformError("PD has not counted any requests yet, so the hottest store is unknown")
         names = {s["id"]: s["component"] for s in await self.list_stores()}
@@ -76,13 +76,13 @@ class PdQueries:
 
         Empty where no PD member answers.
         """
-        keep_s = max(SHARED_ANSWER_S, self._store_count / VERIFIED_STORES_PER_S)
+        keep_s = max(SHARED_RESPONSE_S, self._store_count / VERIFIED_STORES_PER_S)
         return await self._lab.request_once("stores", self._read_stores, keep_s)
 
     async def _read_stores(self) -> list[dict[str, Any]]:
         try:
             rows = reduce_stores(await self._read_pd("/stores"))
-        except AnswerError:
+        except ResponseError:
             return []
         self._store_count = len(rows)
         book = AddressBook(await self._list_instances())
@@ -127,7 +127,7 @@ class PdQueries:
         has_rules = str(config.get("enable-placement-rules")).lower() == "true"
         try:
             self._placement = await self._read_rules() if has_rules else Placement.from_count(replicas)
-        except AnswerError as error:
+        except ResponseError as error:
             return Placement.from_count(replicas, f"PD's placement rules cannot be read ({error})")
         return self._placement
 
@@ -139,7 +139,7 @@ class PdQueries:
             self._request_pd("/stores"),
         )
         if not rules.ok or not groups.decided:
-            raise AnswerError(groups.failure if rules.ok else rules.failure)
+            raise ResponseError(groups.failure if rules.ok else rules.failure)
         names = {row["id"]: row["component"] for row in await self.list_stores()}
         labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
         return parse_placement(rules.body, groups.body if groups.ok else None, labels)
@@ -160,7 +160,7 @@ class PdQueries:
     async def find_replica_shortage(self) -> ReplicaShortage:
         """Return the regions that lack a replica, with the components that still hold an up-to-date one."""
         regions, unread = await self._lab.request_once(
-            "replica shortage", lambda: find_short_regions(self._lab.pd), SHARED_ANSWER_S
+            "replica shortage", lambda: find_short_regions(self._lab.pd), SHARED_RESPONSE_S
         )
         names = {s["id"]: s["component"] for s in await self.list_stores()} if regions else {}
         if regions and not names:
@@ -177,11 +177,11 @@ class PdQueries:
 
         Simultaneous callers share one request.
         """
-        return await self._lab.request_once(path, lambda: self._read_pd(path), SHARED_ANSWER_S)
+        return await self._lab.request_once(path, lambda: self._read_pd(path), SHARED_RESPONSE_S)
 
     async def _read_pd(self, path: str) -> Any:
-        answer = await self._lab.pd.request_any("GET", path)
-        return answer.body if answer.ok else None
+        response = await self._lab.pd.request_any("GET", path)
+        return response.body if response.ok else None
 
     async def _list_instances(self) -> list[InstanceFacts]:
         return await self._lab.request_once("containers", self._lab.list_reachable, MEMBERS_CACHE_S)

@@ -1,7 +1,7 @@
 """Regions that lack a replica, as far as PD can list them within a size limit.
 
 PD does not page these lists (it ignores `limit`) and writes each one out whole: if a store of a large cluster is lost,
-the list holds every region of that store. So the count, which comes first in the answer, is read first, and the list
+the list holds every region of that store. So the count, which comes first in the response, is read first, and the list
 only if it is short. Whatever could not be read is reported, and never taken for "none".
 """
 
@@ -11,11 +11,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from console.tikv.address import PD_API
-from console.tikv.pd_answers import AnswerError, map_healthy_voters, reduce_count
 from console.tikv.pd_client import PdClient
+from console.tikv.pd_responses import ResponseError, map_healthy_voters, reduce_count
 
 REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of regions that lack a replica
-# The longest list that is read whole. A region takes about 700 bytes of the 8 MB that an answer may have.
+# The longest list that is read whole. A region takes about 700 bytes of the 8 MB that a response may have.
 MAX_REGIONS_READ = 8_000
 
 
@@ -35,17 +35,17 @@ async def find_short_regions(pd: PdClient) -> tuple[dict[int, frozenset[int]], s
     unread = ""
     for check in REGION_CHECKS:
         path = f"/regions/check/{check}"
-        answer = await pd.request_any("GET", path, api=PD_API, count_only=True)
-        if not answer.ok:
-            return short_regions, f"PD does not say which regions lack a replica ({answer.failure})"
+        response = await pd.request_any("GET", path, api=PD_API, count_only=True)
+        if not response.ok:
+            return short_regions, f"PD does not say which regions lack a replica ({response.failure})"
         try:
-            count = reduce_count(answer.body)
+            count = reduce_count(response.body)
             if count > MAX_REGIONS_READ:
                 unread = f"{count:,} regions lack a replica ({check}), too many to read one by one"
                 continue
-            if count and not answer.body.get("regions"):  # only the count was read of a longer list
-                answer = await pd.request_any("GET", path, api=PD_API)
-            short_regions.update(map_healthy_voters(answer.body if answer.ok else None))
-        except AnswerError:
+            if count and not response.body.get("regions"):  # only the count was read of a longer list
+                response = await pd.request_any("GET", path, api=PD_API)
+            short_regions.update(map_healthy_voters(response.body if response.ok else None))
+        except ResponseError:
             unread = unread or f"PD's list of regions that lack a replica ({check}) cannot be read"
     return short_regions, unread

@@ -33,10 +33,10 @@ async def read_raft_settings(lab: Lab, store: InstanceFacts) -> Mapping[str, Any
 async def read_counters(lab: Lab, store: InstanceFacts) -> dict[str, float]:
     """Return the figures of a store's metrics, by the console's names. Raises PlatformError."""
     url = _build_status_url(lab, store)
-    answer = await lab.pd.request_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
-    if not answer.ok:
-        raise PlatformError(f"GET /metrics: {answer.failure}", retryable=not answer.status)
-    return reduce_metrics(answer.body)
+    response = await lab.pd.request_member(store.service, url, "GET", "/metrics", deadline_s=DEADLINE_S, as_text=True)
+    if not response.ok:
+        raise PlatformError(f"GET /metrics: {response.failure}", retryable=not response.status)
+    return reduce_metrics(response.body)
 
 
 async def require_volatile_settings(lab: Lab, stores: Iterable[InstanceFacts]) -> None:
@@ -88,7 +88,7 @@ def _build_status_url(lab: Lab, store: InstanceFacts) -> str:
 
 async def _request_store(lab: Lab, store: InstanceFacts, method: str, path: str, body: Any = None) -> Any:
     url = _build_status_url(lab, store)
-    answer = await lab.pd.request_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
-    if not answer.ok:
-        raise PlatformError(f"{method} {path}: {answer.failure}", retryable=not answer.status)
-    return answer.body
+    response = await lab.pd.request_member(store.service, url, method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    if not response.ok:
+        raise PlatformError(f"{method} {path}: {response.failure}", retryable=not response.status)
+    return response.body

@@ -63,14 +63,14 @@ class Reach(StrEnum):
     UNKNOWN = "unknown"
     OK = "ok"
     REFUSED = "refused"  # RST in reply to the SYN, or the name does not exist
-    RESET = "reset"  # connection torn down in the middle of an answer
-    SILENT = "silent"  # connected, but no answer
+    RESET = "reset"  # connection torn down in the middle of a response
+    SILENT = "silent"  # connected, but no response
     UNREACHABLE = "unreachable"  # SYN lost, or no route
     ERROR = "error"  # an HTTP error, so the process is alive
 
     @property
     def answered(self) -> bool:
-        """Whether a live process sent the answer."""
+        """Whether a live process sent the response."""
         return self in (Reach.OK, Reach.ERROR)
 
     @property
@@ -96,8 +96,8 @@ _REACH_BY_ERROR = {
 
 
 @dataclass(frozen=True, slots=True)
-class HttpAnswer:
-    """An HTTP answer or the failure to get one, as in a flight record: `{status, body}` or `{error, msg}`."""
+class HttpResponse:
+    """An HTTP response or the failure to get one, as in a flight record: `{status, body}` or `{error, msg}`."""
 
     reach: Reach
     status: int | None = None
@@ -108,10 +108,10 @@ class HttpAnswer:
     path_ms: float | None = None  # shortest TCP round trip of its connection
 
     @staticmethod
-    def parse(data: Any) -> HttpAnswer:
-        """Return the answer in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy answer."""
+    def parse(data: Any) -> HttpResponse:
+        """Return the response in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy answer."""
         if not isinstance(data, Mapping):
-            return HttpAnswer(Reach.UNKNOWN, detail="not an answer")
+            return HttpResponse(Reach.UNKNOWN, detail="not an answer")
         rtt_ms = read_finite(data.get("rtt_ms"))
         path_ms = read_finite(data.get("path_ms"))
         resent = int(read_finite(data.get("resent")) or 0)
@@ -121,16 +121,16 @@ class HttpAnswer:
             reach = _REACH_BY_ERROR.get(name, Reach.UNKNOWN)
             if name == "ConnectError" and any(s in msg for s in ("No route", "unreachable", "Errno 113", "Errno 101")):
                 reach = Reach.UNREACHABLE
-            return HttpAnswer(reach, detail=f"{name} {msg}".strip(), rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
+            return HttpResponse(reach, detail=f"{name} {msg}".strip(), rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
         status = data.get("status")
         if not isinstance(status, int):
-            return HttpAnswer(Reach.UNKNOWN, detail="no status")
+            return HttpResponse(Reach.UNKNOWN, detail="no status")
         body = data.get("body")
         if status in NOT_ASKED:
-            return HttpAnswer(Reach.UNKNOWN, detail=str(body or "a proxy did not pass the request on")[:200])
+            return HttpResponse(Reach.UNKNOWN, detail=str(body or "a proxy did not pass the request on")[:200])
         if 200 <= status < 300:
-            return HttpAnswer(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
-        return HttpAnswer(
+            return HttpResponse(Reach.OK, status, body, rtt_ms=rtt_ms, resent=resent, path_ms=path_ms)
+        return HttpResponse(
             Reach.ERROR, status, body, detail=str(body)[:200], rtt_ms=rtt_ms, resent=resent, path_ms=path_ms
         )
 

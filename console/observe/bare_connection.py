@@ -40,9 +40,9 @@ class BareConnection:
         self.socket.close()
 
     async def send_request(self, request: bytes, deadline_s: float) -> bytes:
-        """Send a request and return the beginning of the answer, at least its first line if the server sends one.
+        """Send a request and return the beginning of the response, at least its first line if the server sends one.
 
-        A held connection returns the whole answer if its length is known. Raises OSError, and EOFError for an answer
+        A held connection returns the whole response if its length is known. Raises OSError, and EOFError for a response
         that is shorter than announced.
         """
         loop = asyncio.get_running_loop()
@@ -120,9 +120,9 @@ class BareConnection:
 
 
 def _count_missing_bytes(received: bytes) -> int | None:
-    """Return how many bytes of an answer are missing, and 1 while its headers are incomplete.
+    """Return how many bytes of a response are missing, and 1 while its headers are incomplete.
 
-    None means that the end of the answer cannot be found, so that the connection cannot be used again.
+    None means that the end of the response cannot be found, so that the connection cannot be used again.
     """
     if not received.startswith(b"HTTP/1.1"):
         return None if len(received) > len(b"HTTP/1.1") else 1

@@ -106,17 +106,18 @@ class DirectProbe:
     async def request_directly(self) -> None:
         """Send a request to the container's own address.
 
-        Results are emitted only after a first answer: the address can be reached only from the engine's own Linux host.
+        Results are emitted only after a first response: the address can be reached only from the engine's own Linux
+        host.
         """
         url = self._own()
         if url is None:
             return
-        answer = await self._path_to.send_request(url, self._clock.to_real_seconds(DEADLINE_S))
-        self.answers = "status" in answer
+        response = await self._path_to.send_request(url, self._clock.to_real_seconds(DEADLINE_S))
+        self.answers = "status" in response
         self._reached = self._reached or self.answers
         if self._reached:
-            self._pace.note_answer(self._name, answer)
-            self._emit(Observation(self._clock.now(), self._name, "direct", answer))
+            self._pace.note_response(self._name, response)
+            self._emit(Observation(self._clock.now(), self._name, "direct", response))
 
     def get_port_period(self, share: float = 1.0) -> float:
         """Return the seconds until the next request to the published port.
@@ -148,37 +149,37 @@ class DirectProbe:
                 await self._clock.sleep(REOPEN_DELAY_S)
                 continue
             if is_lost:
-                # The engine's proxy accepts connections for a dead process too, so only an answer counts.
-                answer = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-                is_lost = "status" not in answer
+                # The engine's proxy accepts connections for a dead process too, so only a response counts.
+                response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+                is_lost = "status" not in response
                 if not is_lost:
-                    self._emit(Observation(self._clock.now(), self._name, "tcp", answer))
+                    self._emit(Observation(self._clock.now(), self._name, "tcp", response))
             await probe.wait_until_closed(connection)
-            answer = await self._repeat_request(url)
-            if "status" not in answer and not is_lost:
+            response = await self._repeat_request(url)
+            if "status" not in response and not is_lost:
                 is_lost = True
-                closed_answer = {
+                closed_response = {
                     "error": "RemoteProtocolError",
                     "msg": "idle connection closed",
-                    "rtt_ms": answer["rtt_ms"],
+                    "rtt_ms": response["rtt_ms"],
                 }
-                self._emit(Observation(self._clock.now(), self._name, "tcp", closed_answer))
+                self._emit(Observation(self._clock.now(), self._name, "tcp", closed_response))
             await self._clock.sleep(REOPEN_DELAY_S)
 
     async def _repeat_request(self, url: str) -> dict[str, Any]:
-        """Return a fresh answer. A late answer on a busy host is no death, so time-outs are repeated."""
-        answer: dict[str, Any] = {}
+        """Return a fresh answer. A late response on a busy host is no death, so time-outs are repeated."""
+        response: dict[str, Any] = {}
         for _ in range(MIN_TIMEOUTS):
-            answer = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
-            if answer.get("error") not in ("ReadTimeout", "ConnectTimeout"):
+            response = await probe.get(url, self._path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+            if response.get("error") not in ("ReadTimeout", "ConnectTimeout"):
                 break
-        return answer
+        return response
 
 
 class HeldConnection:
     """A kept connection to one process.
 
-    It is cheaper than a new one for each request, and the kernel counts its retransmits. If no answer comes, a new
+    It is cheaper than a new one for each request, and the kernel counts its retransmits. If no response comes, a new
     connection shows which step fails.
     """
 
@@ -191,7 +192,7 @@ class HeldConnection:
         self._counted = 0  # retransmitted segments that were already reported
 
     async def send_request(self, url: str, deadline_s: float) -> dict[str, Any]:
-        """Return an answer as `probe.get` does, with `resent` and `path_ms` if the system provides them
+        """Return a response as `probe.get` does, with `resent` and `path_ms` if the system provides them
         (`tcp_info`)."""
         began = time.perf_counter()
         if url != self._url or time.monotonic() - self._opened > MAX_CONNECTION_AGE_S:
@@ -199,20 +200,20 @@ class HeldConnection:
         self._url = url
         resent = 0
         if self._connection is not None:
-            answer = await self._connection.send_request(url, self._path, deadline_s)
+            response = await self._connection.send_request(url, self._path, deadline_s)
             resent, path_ms = self._read_tcp_figures()
-            if "status" in answer:
-                return {**answer, **_format_figures(resent, path_ms)}
+            if "status" in response:
+                return {**response, **_format_figures(resent, path_ms)}
             self._close_connection()
         self._connection = probe.Connection(self._tls, held=True)
         self._opened = time.monotonic()
         self._counted = 0
-        answer = await self._connection.send_request(url, self._path, deadline_s)
+        response = await self._connection.send_request(url, self._path, deadline_s)
         more, path_ms = self._read_tcp_figures()
-        if "status" not in answer:
+        if "status" not in response:
             self._close_connection()
-        answer["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        return {**answer, **_format_figures(resent + more, path_ms)}
+        response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
+        return {**response, **_format_figures(resent + more, path_ms)}
 
     def _read_tcp_figures(self) -> tuple[int, float | None]:
         """Return the number of retransmits since the last call, and the shortest round trip of the path."""

@@ -66,7 +66,7 @@ class RequestQueue:
             raise
 
     def end_turn(self, turn: Turn) -> None:
-        """End a turn, with or without an answer, so that the next caller can begin."""
+        """End a turn, with or without a response, so that the next caller can begin."""
         if self._asking == turn:
             self._wake_next()
 
@@ -100,7 +100,7 @@ class RequestQueue:
 
 
 FULL_PACE_PROCESSES = 24  # so many processes at most are each asked as `PERIODS` says
-SLOW_ANSWER_MS = 50.0  # an answer from the same host or network takes a few milliseconds
+SLOW_ANSWER_MS = 50.0  # a response from the same host or network takes a few milliseconds
 MIN_SLOWDOWN = 3.0  # a slow answer takes so many times the usual time of its process
 BASELINE_ANSWERS = 40  # the usual time is averaged over so many answers
 QUEUED_ANSWER_S = 0.25  # answers that waited for a page of metrics arrive within this time after it
@@ -174,7 +174,7 @@ class Pace:
         self._expected = 0  # answers in a row that were as good or as bad as before
         self._baseline_ms: dict[
             str, tuple[float, int]
-        ] = {}  # moving average of each process's answers, and their number
+        ] = {}  # moving average of each process's responses, and their number
         self._turns = RequestQueue()
         self._operator_idle = False
         self._delayed_until: dict[str, float] = {}  # monotonic, by process
@@ -200,16 +200,16 @@ class Pace:
                     asyncio.get_running_loop().time() + clock.to_real_seconds(due - clock.now())
                 )
 
-    def note_answer(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Record the last answer of a process, in the form of the flight record."""
+    def note_response(self, name: str, response: Mapping[str, Any]) -> None:
+        """Record the last response of a process, in the form of the flight record."""
         self._answers += 1
-        is_well = answer.get("status") == 200
+        is_well = response.get("status") == 200
         was_well = name not in self._unhealthy
         if is_well:
             self._unhealthy.discard(name)
         else:
             self._unhealthy.add(name)
-        if is_well != was_well or (is_well and self._is_slow(name, float(answer.get("rtt_ms", 0.0)))):
+        if is_well != was_well or (is_well and self._is_slow(name, float(response.get("rtt_ms", 0.0)))):
             self.resume_full_pace()
         else:
             self._expected += 1
@@ -227,11 +227,11 @@ class Pace:
             self._delayed_until[name] = time.monotonic() + QUEUED_ANSWER_S
 
     def _is_slow(self, name: str, rtt_ms: float) -> bool:
-        """Return whether an answer is slow, and slower than this process usually is: on a busy machine all are slow."""
+        """Return whether a response is slow, and slower than this process usually is: on a busy machine all are slow."""
         if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
             return False
         baseline, count = self._baseline_ms.get(name, (rtt_ms, 0))
-        count = min(count + 1, BASELINE_ANSWERS)  # a plain average at first, as the first answer of all is a slow one
+        count = min(count + 1, BASELINE_ANSWERS)  # a plain average at first, as the first response of all is a slow one
         self._baseline_ms[name] = baseline + (rtt_ms - baseline) / count, count
         return rtt_ms >= max(SLOW_ANSWER_MS, MIN_SLOWDOWN * baseline)
 
@@ -249,7 +249,7 @@ class Pace:
 
     @property
     def unhealthy(self) -> Collection[str]:
-        """The processes whose last answer was bad or missing."""
+        """The processes whose last response was bad or missing."""
         return self._unhealthy
 
     @property
@@ -295,8 +295,8 @@ class _FixedPace(Pace):
         """Call `once` for ever, without waiting for any other caller."""
         await Pace(self._number).repeat(clock, period_s, once, offset_s)
 
-    def note_answer(self, name: str, answer: Mapping[str, Any]) -> None:
-        """Ignore the answer."""
+    def note_response(self, name: str, response: Mapping[str, Any]) -> None:
+        """Ignore the response."""
 
 
 FIXED_PACE = _FixedPace(lambda: 1)

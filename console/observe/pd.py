@@ -11,7 +11,8 @@ from typing import Any
 from console.model.cluster import SQL_SERVERS_KIND
 from console.model.observation import Observation
 from console.tikv.address import PD_API, PD_PING
-from console.tikv.pd_answers import (
+from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdClient, PdResponse
+from console.tikv.pd_responses import (
     build_sql_servers_query,
     build_temporary_limits_query,
     reduce_config,
@@ -31,7 +32,6 @@ from console.tikv.pd_answers import (
     reduce_stores,
     reduce_temporary_limits,
 )
-from console.tikv.pd_client import BAD_ANSWER, DEADLINE_S, LOCAL_HEADERS, PdAnswer, PdClient
 
 from . import probe
 from .clock import Clock
@@ -55,11 +55,11 @@ class PdPoll:
 
     kind: str  # of the observation
     path: str  # below the member's URL
-    reduce: Reduce  # cuts the answer down to what a flight record holds
+    reduce: Reduce  # cuts the response down to what a flight record holds
     headers: Mapping[str, str] | None = None
     post: Any = None
     counted: bool = False  # only the number of listed items is needed
-    absent: Any = None  # the answer to assume if PD has no such page
+    absent: Any = None  # the response to assume if PD has no such page
     deadline_s: float = DEADLINE_S
 
 
@@ -103,7 +103,7 @@ SQL_POLL = PdPoll(SQL_SERVERS_KIND, "/v3/kv/range", reduce_sql_servers, post=bui
 
 
 class StoreListTurn:
-    """Lets one member at a time list all stores where they are many: every member gives the leader's answer."""
+    """Lets one member at a time list all stores where they are many: every member gives the leader's response."""
 
     def __init__(self, count_stores: Callable[[], int]) -> None:
         self._count_stores = count_stores
@@ -181,10 +181,10 @@ class PdMemberProbe:
         url = self._url()
         if url is None:
             return
-        answer = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
-        self._pace.note_answer(self.name, answer)
-        self._refused = answer.get("error") == "ConnectError"
-        self._send("ping", await self._tls.explain(url, answer))
+        response = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
+        self._pace.note_response(self.name, response)
+        self._refused = response.get("error") == "ConnectError"
+        self._send("ping", await self._tls.explain(url, response))
 
     def _choose_url(self) -> str | None:
         """Return the URL to ask: the published port, or the member's own address if the engine that holds the port is
@@ -225,7 +225,7 @@ class PdMemberProbe:
         began = self._clock.now()
         method = "GET" if send_request.post is None else "POST"
         deadline = self._clock.to_real_seconds(send_request.deadline_s)
-        answer = await self._client.request_member(
+        response = await self._client.request_member(
             self.name,
             url,
             method,
@@ -235,41 +235,41 @@ class PdMemberProbe:
             deadline_s=deadline,
             count_only=send_request.counted,
         )
-        recorded_answer = reduce_answer(send_request, answer)
-        if not answer.status:
-            recorded_answer = await self._tls.explain(url, recorded_answer)
-        if not answer.status or (send_request.kind == "stores" and "body" not in recorded_answer):
+        recorded_response = reduce_response(send_request, response)
+        if not response.status:
+            recorded_response = await self._tls.explain(url, recorded_response)
+        if not response.status or (send_request.kind == "stores" and "body" not in recorded_response):
             self._health.report_failure(
-                f"{self.name}: {recorded_answer.get('error', '')} {recorded_answer.get('msg', '')}".strip()
+                f"{self.name}: {recorded_response.get('error', '')} {recorded_response.get('msg', '')}".strip()
             )
-        elif send_request.kind == "stores" and not answer.ok:
-            self._health.report_failure(answer.failure)
-        recorded_answer["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
+        elif send_request.kind == "stores" and not response.ok:
+            self._health.report_failure(response.failure)
+        recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
         if (
             send_request.counted
-            and isinstance(recorded_answer.get("body"), int)
-            and recorded_answer["body"] >= LONG_LIST_ITEMS
+            and isinstance(recorded_response.get("body"), int)
+            and recorded_response["body"] >= LONG_LIST_ITEMS
         ):
             self._skips_left[send_request.kind] = LONG_LIST_FACTOR - 1
-        self._send(send_request.kind, recorded_answer)
-        return "body" in recorded_answer and recorded_answer.get("status") == 200
+        self._send(send_request.kind, recorded_response)
+        return "body" in recorded_response and recorded_response.get("status") == 200
 
-    def _send(self, kind: str, answer: dict[str, Any]) -> None:
-        self._emit(Observation(self._clock.now(), self.name, kind, answer))
+    def _send(self, kind: str, response: dict[str, Any]) -> None:
+        self._emit(Observation(self._clock.now(), self.name, kind, response))
 
 
-def reduce_answer(send_request: PdPoll, answer: PdAnswer) -> dict[str, Any]:
-    """Return an answer as a flight record holds it."""
-    if answer.error:
+def reduce_response(send_request: PdPoll, response: PdResponse) -> dict[str, Any]:
+    """Return a response as a flight record holds it."""
+    if response.error:
         return {
-            "error": answer.error,
-            "msg": f"{send_request.path}: {answer.message}" if answer.status else answer.message,
+            "error": response.error,
+            "msg": f"{send_request.path}: {response.message}" if response.status else response.message,
         }
-    if answer.status == 404 and send_request.absent is not None:
+    if response.status == 404 and send_request.absent is not None:
         return {"status": 200, "body": send_request.absent}
-    if not answer.ok:
-        return {"status": answer.status, "body": answer.text}
+    if not response.ok:
+        return {"status": response.status, "body": response.text}
     try:
-        return {"status": answer.status, "body": send_request.reduce(answer.body)}
+        return {"status": response.status, "body": send_request.reduce(response.body)}
     except (ValueError, TypeError, AttributeError, KeyError) as error:
         return {"error": BAD_ANSWER, "msg": f"{send_request.path}: {str(error)[:200]}"}

@@ -23,7 +23,7 @@ from .crash_log import CrashLogSource
 from .host_pressure import HostSource
 from .instance_source import InstanceReader, SourceSink
 from .pace import PERIODS, Pace, Poll, PollRate
-from .pd import SQL_POLL, PdMemberProbe, StoreListTurn, reduce_answer
+from .pd import SQL_POLL, PdMemberProbe, StoreListTurn, reduce_response
 from .regions import SHORT_LIST_REGIONS, RegionSource, choose_period_s
 from .store_round import MAX_SINGLY_PROBED, STORES_PER_BEAT, StoreRound
 from .supervised_source import Emit, HealthReporter, Tasks
@@ -33,7 +33,7 @@ from .ycsb import YcsbSource
 # A buffer that passes observations on in groups, because processing them together costs a third of the time.
 # Important observations are passed on at once.
 
-BUFFER_S = 0.03  # real seconds; the answers to all requests of one beat arrive within this time
+BUFFER_S = 0.03  # real seconds; the responses to all requests of one beat arrive within this time
 URGENT_FAILURES = 8  # of one request in a row; further ones are no news
 BEFORE_BEAT_S = 0.003  # time reserved for processing, so that the next requests are not delayed
 
@@ -86,7 +86,7 @@ class Plan:
 
     instances: InstanceReader | None = None  # without them only PD is asked
     pd: dict[str, str] = field(default_factory=dict)  # the URLs of its members by name, where no platform lists them
-    poll_s: float = 2.0  # between two reads of the answers that PD's leader serves
+    poll_s: float = 2.0  # between two reads of the responses that PD's leader serves
     tls: TlsAccess = NO_TLS
 
 
@@ -257,7 +257,7 @@ class Sources:
         return ServerProbe(name, *found_at, self._clock, emit, health, self._plan.tls, self._pace, role)
 
     def _emit_unless_forgotten(self, role: Role, name: str, obs: Observation) -> None:
-        """A late answer would bring a server back that the session has just forgotten."""
+        """A late response would bring a server back that the session has just forgotten."""
         if name in self.directory.list_urls(role):
             self._emit(obs)
 
@@ -265,10 +265,10 @@ class Sources:
         """Without a platform, ask PD's etcd for the TiDBs. A cluster without any adds nothing to the record."""
         has_listed = False
         while True:
-            answer = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
-            recorded_answer = reduce_answer(SQL_POLL, answer)
-            if answer.ok and (has_listed := has_listed or bool(recorded_answer.get("body"))):
-                self._emit(Observation(self._clock.now(), answer.member, SQL_POLL.kind, recorded_answer))
+            response = await self.pd.request_any("POST", SQL_POLL.path, SQL_POLL.post, api="")
+            recorded_response = reduce_response(SQL_POLL, response)
+            if response.ok and (has_listed := has_listed or bool(recorded_response.get("body"))):
+                self._emit(Observation(self._clock.now(), response.member, SQL_POLL.kind, recorded_response))
             await self._clock.sleep(SQL_LIST_PERIOD_S)
 
     async def _find_status_ports(self, role: Role) -> None:
@@ -281,8 +281,8 @@ class Sources:
                 url = f"{self._plan.tls.scheme}://{address}"
                 if name in self.directory.list_urls(role) or not address:
                     continue
-                answer = await probe.get(url, role.traits.path, STATUS_DEADLINE_S, self._plan.tls)
-                if answer.get("status"):
+                response = await probe.get(url, role.traits.path, STATUS_DEADLINE_S, self._plan.tls)
+                if response.get("status"):
                     self.directory.add_url(role, name, url)
             await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.list_urls(role) else 1.0)
 

@@ -1,4 +1,4 @@
-"""A short HTTP request that reports in which phase it failed: refused, no connection, no answer, or closed."""
+"""A short HTTP request that reports in which phase it failed: refused, no connection, no response, or closed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .bare_connection import BareConnection
 BAD_ANSWER = "BadAnswer"
 BAD_TLS = "BadTls"  # the handshake failed, because one side does not accept the other's certificate
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-# The connection is used again only after an answer within these limits.
+# The connection is used again only after a response within these limits.
 MAX_HEADERS = 40
 MAX_BODY_BYTES = 64_000
 _UNREACHABLE_ERRORS = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETDOWN)
@@ -37,7 +37,7 @@ def parse_address(url: str) -> tuple[str, int]:
 async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> dict[str, Any]:
     """Send `GET path` on a new connection.
 
-    Returns an answer as in a flight record, with `rtt_ms`, without reading the body.
+    Returns a response as in a flight record, with `rtt_ms`, without reading the body.
 
     Never raises for network errors.
 
@@ -89,9 +89,9 @@ class Connection:
     async def send_request(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         """Send `GET path`, connecting first if necessary. Never raises for network errors."""
         if self._streams is None and self._tls.get_context(url) is None and _is_address(url):
-            answer = await self._request_plain(url, path, deadline_s)
-            if answer.get("status") != 400:  # the body of a 400 may say that the port speaks TLS
-                return answer
+            response = await self._request_plain(url, path, deadline_s)
+            if response.get("status") != 400:  # the body of a 400 may say that the port speaks TLS
+                return response
             self.close()
         return await self._request_by_stream(url, path, deadline_s)
 
@@ -117,22 +117,22 @@ class Connection:
                 if self._streams is None:
                     self._streams = await _open_streams(url, self._tls)
                 phase = "ReadTimeout"
-                answer = await self._exchange_request(url, path)
+                response = await self._exchange_request(url, path)
         except (OSError, ValueError, EOFError) as error:
-            answer = _describe_failure(error, phase, url)
-        answer["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        return answer
+            response = _describe_failure(error, phase, url)
+        response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
+        return response
 
     async def _exchange_request(self, url: str, path: str) -> dict[str, Any]:
         assert self._streams is not None
         reader, writer = self._streams
         writer.write(_build_request(url, path, self._held))
-        answer = _parse_status_line(await reader.readline())
-        if answer.get("status") == 400 and PLAIN_TO_TLS in await reader.read(2048):
+        response = _parse_status_line(await reader.readline())
+        if response.get("status") == 400 and PLAIN_TO_TLS in await reader.read(2048):
             return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
-        if self._held and "status" in answer and not await _read_rest(reader):
+        if self._held and "status" in response and not await _read_rest(reader):
             self.close()
-        return answer
+        return response
 
 
 def _describe_failure(error: Exception, phase: str, url: str) -> dict[str, Any]:

@@ -1,8 +1,8 @@
-"""The rounds of the reading client, without I/O: which requests it sends, and what their answers mean.
+"""The rounds of the reading client, without I/O: which requests it sends, and what their responses mean.
 
 A region serves if its leader answers a read. The client never sends a follower read, although that would show a
-leader without a majority before its lease ends: a follower of TiKV 8.5.7 panics if the leader's answer to one such read
-is lost and the answer to the next one arrives (https://github.com/tikv/tikv/issues/20000).
+leader without a majority before its lease ends: a follower of TiKV 8.5.7 panics if the leader's response to one such
+read is lost and the response to the next one arrives (https://github.com/tikv/tikv/issues/20000).
 
 A round begins one read for each store that leads a sampled region. In the middle of the round, a read that is still
 open is sent to every store of its region, as a real client looks for a new leader. If a read outlasts its round, the

@@ -21,7 +21,7 @@ from .clock import Clock
 from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
 from .supervised_source import Emit, SourceError, run_meanwhile
 
-MIN_REAL_ROUND_S = 0.5  # however fast a simulated cluster runs, its answers take real time
+MIN_REAL_ROUND_S = 0.5  # however fast a simulated cluster runs, its responses take real time
 MAX_ROUNDS_UNSERVED = 5  # at the start; reads that have never worked tell nothing about the cluster
 KEY_SUFFIX = b"\0chaos-console"
 
@@ -73,7 +73,7 @@ class ReadingClient:
             repeated_at = self._clock.now()
             due = await self._clock.sleep_until_due(began, self._round_s)
             result = self._rounds.end_round(self._round_s)
-            # If the console itself was late, the stores had too little time, or their answers have not been read yet.
+            # If the console itself was late, the stores had too little time, or their responses have not been read yet.
             lateness_s = max(repeated_at - began - self._round_s / 2, self._clock.now() - due)
             if not self._rounds.has_served:
                 unserved_rounds += 1
@@ -123,8 +123,8 @@ class ReadingClient:
     async def _list_regions(self) -> list[RegionRoute]:
         """Return the next page of PD's regions. The pages of a large cluster take turns, and so do its stores."""
         path = f"/regions/key?limit={caps.MAX_LISTED_REGIONS}&key={quote(self._next_page, safe='')}"
-        answer = await self._pd.request_any("GET", path)
-        rows = read_list(read_mapping(answer.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if answer.ok else []
+        response = await self._pd.request_any("GET", path)
+        rows = read_list(read_mapping(response.body).get("regions"))[: caps.MAX_LISTED_REGIONS] if response.ok else []
         regions = [region for region in map(parse_region, rows) if region is not None]
         self._next_page = regions[-1].end if regions else b""
         return regions

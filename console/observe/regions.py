@@ -9,9 +9,9 @@ from typing import Any
 from console.boundary import caps
 from console.model.cluster import REGION_LIST_KIND
 from console.model.observation import Observation
-from console.tikv.pd_answers import AnswerError, reduce_count
-from console.tikv.pd_client import BAD_ANSWER, PdAnswer
-from console.tikv.region_answers import list_hot_regions, map_operators, reduce_region, reduce_region_rows
+from console.tikv.pd_client import BAD_ANSWER, PdResponse
+from console.tikv.pd_responses import ResponseError, reduce_count
+from console.tikv.region_responses import list_hot_regions, map_operators, reduce_region, reduce_region_rows
 
 from .clock import Clock
 from .supervised_source import Emit
@@ -22,7 +22,7 @@ LONG_PERIOD_S = 5.0
 PROBLEM_CHECKS = ("down-peer", "miss-peer", "pending-peer")
 MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
 MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
-AskPd = Callable[[str, bool], Awaitable[PdAnswer]]  # given the path, and whether its count is enough
+AskPd = Callable[[str, bool], Awaitable[PdResponse]]  # given the path, and whether its count is enough
 
 
 def choose_period_s(total: int) -> float:
@@ -40,14 +40,14 @@ class RegionSource:
 
     async def emit_list(self) -> int:
         """List the regions once, and return their number; 0 if PD does not tell it."""
-        count_answer = await self._request("/regions/count", False)
+        count_response = await self._request("/regions/count", False)
         total = 0
         try:
-            total = reduce_count(_require_body(count_answer))
+            total = reduce_count(_require_body(count_response))
             data = {"status": 200, "body": {"count": total, "regions": await self._read_rows(total)}}
-        except AnswerError as error:
-            data = {"error": count_answer.error or BAD_ANSWER, "msg": str(error)[:200]}
-        self._emit(Observation(self._clock.now(), count_answer.member, REGION_LIST_KIND, data))
+        except ResponseError as error:
+            data = {"error": count_response.error or BAD_ANSWER, "msg": str(error)[:200]}
+        self._emit(Observation(self._clock.now(), count_response.member, REGION_LIST_KIND, data))
         return total
 
     async def _read_body(self, path: str, count_only: bool = False) -> Any:
@@ -73,9 +73,11 @@ class RegionSource:
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
         """Return the first regions with these ids, and those that fail one of PD's checks."""
-        answers = [await self._request(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
+        responses = [await self._request(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
         # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
-        rows = [reduce_region(_require_body(answer)) for answer in answers if answer.status != HTTPStatus.NOT_FOUND]
+        rows = [
+            reduce_region(_require_body(response)) for response in responses if response.status != HTTPStatus.NOT_FOUND
+        ]
         for check in PROBLEM_CHECKS:
             path = f"/regions/check/{check}"
             if 0 < reduce_count(await self._read_body(path, True)) <= MAX_CHECKED_REGIONS:
@@ -83,7 +85,7 @@ class RegionSource:
         return rows
 
 
-def _require_body(answer: PdAnswer) -> Any:
-    if not answer.ok:
-        raise AnswerError(answer.failure)
-    return answer.body
+def _require_body(response: PdResponse) -> Any:
+    if not response.ok:
+        raise ResponseError(response.failure)
+    return response.body

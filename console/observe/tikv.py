@@ -87,9 +87,9 @@ class ServerProbe:
         url = self._url()
         if url is None:
             return
-        answer = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
+        response = await probe.get(url, self._role.traits.path, self._clock.to_real_seconds(DEADLINE_S), self._tls)
         self._health.period_s = self._get_status_period()  # the guard takes a source that misses some periods for blind
         self._health.report_ok()  # the probe itself works, whether or not the server answers
-        self._pace.note_answer(self.name, answer)
-        answer = await self._check.explain(url, answer)
-        self._emit(Observation(self._clock.now(), self.name, "status", answer))
+        self._pace.note_response(self.name, response)
+        response = await self._check.explain(url, response)
+        self._emit(Observation(self._clock.now(), self.name, "status", response))

@@ -21,25 +21,25 @@ _SUSPICIOUS_ERRORS = ("RemoteProtocolError", "ReadError", "ReadTimeout")
 
 
 class TlsCheck:
-    """The check of one port. `explain` must be called with every answer of that port."""
+    """The check of one port. `explain` must be called with every response of that port."""
 
     def __init__(self) -> None:
         self._answered = False
         self._tried = -RETRY_S
         self._speaks = False
 
-    async def explain(self, url: str, answer: dict[str, Any]) -> dict[str, Any]:
-        """Return the same answer, or an error that the port needs TLS, if that is why there is none."""
-        if "status" in answer:
+    async def explain(self, url: str, response: dict[str, Any]) -> dict[str, Any]:
+        """Return the same response, or an error that the port needs TLS, if that is why there is none."""
+        if "status" in response:
             self._answered = True
-        if self._answered or not url.startswith("http://") or answer.get("error") not in _SUSPICIOUS_ERRORS:
-            return answer
+        if self._answered or not url.startswith("http://") or response.get("error") not in _SUSPICIOUS_ERRORS:
+            return response
         now = time.monotonic()
         if now - self._tried >= RETRY_S:
             self._tried = now
             self._speaks = await is_tls_port(url)
-        timing = {k: v for k, v in answer.items() if k == "rtt_ms"}
-        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE, **timing} if self._speaks else answer
+        timing = {k: v for k, v in response.items() if k == "rtt_ms"}
+        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE, **timing} if self._speaks else response
 
 
 async def is_tls_port(url: str) -> bool:

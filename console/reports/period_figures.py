@@ -31,8 +31,8 @@ from console.storage.watch_log import (
     CHAT_SERVICE,
     MINUTE_S,
     PD_SERVICE,
-    AnswerTime,
     ClientMinute,
+    ResponseTime,
     WatchedTime,
     list_answer_times,
 )
@@ -43,7 +43,7 @@ TARGET_PASSED = 80.0  # percent of the attempts
 TARGET_ANSWER_MS = 50.0  # in nineteen of twenty minutes
 TARGET_FAILED = 0.1  # percent of the requests
 TARGET_MS_BY_SERVICE = {PD_SERVICE: 500.0, CHAT_SERVICE: 2000.0}
-Measurement = TypeVar("Measurement", ClientMinute, AnswerTime)
+Measurement = TypeVar("Measurement", ClientMinute, ResponseTime)
 # The actions of the audit log that a person asks for, with their names for a reader.
 _USES = {
     "session": "session",
@@ -114,7 +114,7 @@ def measure_service(since: float, until: float, minutes: Sequence[ClientMinute])
     ]
 
 
-def measure_answers(since: float, until: float, answers: Sequence[AnswerTime]) -> list[Kpi]:
+def measure_answers(since: float, until: float, answers: Sequence[ResponseTime]) -> list[Kpi]:
     """Return the answer times of PD and of chat commands in a period, given in Unix seconds."""
     figures = []
     for service, target_ms in TARGET_MS_BY_SERVICE.items():
@@ -159,7 +159,7 @@ class PeriodFigures:
     attempts: Sequence[Attempt] = ()
     minutes: Sequence[ClientMinute] = ()
     counts: Sequence[AuditCount] = ()
-    answers: Sequence[AnswerTime] = ()
+    answers: Sequence[ResponseTime] = ()
     is_simulated: bool = False
 
     @property

@@ -23,7 +23,7 @@ from console.model.diagnosis import DiagnosisRun, DiagnosisScore, DiagnosisStatu
 from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
-from console.tikv.pd_client import PdAnswer, PdClient
+from console.tikv.pd_client import PdClient, PdResponse
 
 MAX_ANSWER_LENGTH = 2000
 RULES_AUTHOR = "rules"
@@ -81,7 +81,7 @@ class ModelTools:
         return "\n".join(clean_line(line, 200) for line in details.log[-line_count:]) or "its log is empty"
 
 
-def _format_body(answer: PdAnswer) -> str:
+def _format_body(answer: PdResponse) -> str:
     return json.dumps(answer.body) if answer.ok else answer.text
 
 

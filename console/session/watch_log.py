@@ -17,8 +17,8 @@ from console.storage import StorageError, watch_log
 from console.storage.watch_log import (
     MINUTE_S,
     PD_SERVICE,
-    AnswerTime,
     ClientMinute,
+    ResponseTime,
     WatchedTime,
     record_answer_time,
     record_minute,
@@ -72,7 +72,7 @@ class WatchLog:
             if minute := _sum_up_minute(cluster, self._lab, now):
                 await record_minute(self._resources.database, mode, minute)
             if (slowest_ms := _find_slowest_pd_answer(cluster)) is not None:
-                answer = AnswerTime(now, self._lab, PD_SERVICE, slowest_ms)
+                answer = ResponseTime(now, self._lab, PD_SERVICE, slowest_ms)
                 await record_answer_time(self._resources.database, mode, answer)
         except StorageError as error:
             LOG.warning("that this cluster is watched could not be written: %s", error)

@@ -15,12 +15,12 @@ from aiohttp import web
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.fabric import NetworkPath, draw_wire_delay, get_steady_delay
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
-from console.sim.physics.store.raw_data import RawAnswer, RawRequest
+from console.sim.physics.store.raw_data import RawRequest, RawResponse
 from console.sim.physics.store.service import BYTES_OUT
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
-from console.sim.wire.http import WireAnswer, WireRequest
+from console.sim.wire.http import WireRequest, WireResponse
 from console.sim.wire.listener import PortState
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.reachability import find_port_state
@@ -76,7 +76,7 @@ OutcomeHandler = Callable[[Outcome], None]
 
 
 class TimedRequest:
-    """A request under way. `on_end` receives its answer, or the error of the phase in which it was at the deadline."""
+    """A request under way. `on_end` receives its response, or the error of the phase in which it was at the deadline."""
 
     def __init__(
         self, world: World, work: Coroutine[Any, Any, Outcome], deadline_s: float, on_end: OutcomeHandler
@@ -151,7 +151,7 @@ class VirtualClient:
         """Send a request to a PD member."""
         port = self._members.setdefault(member.name, PdPort(self.world, self.clock, member))
 
-        async def answer() -> WireAnswer:
+        async def answer() -> WireResponse:
             return await port.answer_request(requested, _FAKE_REQUEST)
 
         self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
@@ -160,7 +160,7 @@ class VirtualClient:
         """Send a request to a store's status port."""
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
 
-        async def answer() -> WireAnswer:
+        async def answer() -> WireResponse:
             return port.answer_request(requested)
 
         self._request_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
@@ -170,12 +170,12 @@ class VirtualClient:
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
         port.chance = self.chance
 
-        async def answer() -> WireAnswer:
-            answers: list[RawAnswer] = []
-            self.world.raw.serve(node.id, request, answers.append)
-            while not answers:
+        async def answer() -> WireResponse:
+            responses: list[RawResponse] = []
+            self.world.raw.serve(node.id, request, responses.append)
+            while not responses:
                 await self.clock.sleep(deadline_s / 2)
-            return WireAnswer(503 if answers[0].error else 200, b"")
+            return WireResponse(503 if responses[0].error else 200, b"")
 
         self._request_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 
@@ -183,7 +183,7 @@ class VirtualClient:
         self,
         container: SimContainer,
         port: int,
-        answer: Callable[[], Coroutine[Any, Any, WireAnswer]],
+        answer: Callable[[], Coroutine[Any, Any, WireResponse]],
         draw_cpu_delay: Callable[[], float],
         deadline_s: float,
         on_end: OutcomeHandler,
@@ -204,11 +204,11 @@ class VirtualClient:
         self,
         container: SimContainer,
         port: int,
-        answer: Callable[[], Coroutine[Any, Any, WireAnswer]],
+        answer: Callable[[], Coroutine[Any, Any, WireResponse]],
         draw_cpu_delay: Callable[[], float],
         set_phase: Callable[[str], None],
     ) -> Outcome:
-        """Connect, send the request and receive the answer; each step depends on the state of the port."""
+        """Connect, send the request and receive the response; each step depends on the state of the port."""
         await self.clock.sleep(self._draw_round_trip() / 2)
         state = self._get_port_state(container, port)
         if state is PortState.REFUSED:
@@ -250,7 +250,7 @@ class VirtualClient:
         return {"resent": resent, "path_ms": round(PATH_MS * shaken + delay_s * 1000, 3)}
 
     def _draw_queue_wait(self, container: SimContainer, path: NetworkPath) -> float:
-        """Draw the seconds that a packet waits behind the answers of a store which has reached its bandwidth cap."""
+        """Draw the seconds that a packet waits behind the responses of a store which has reached its bandwidth cap."""
         if path.rate_in == math.inf:
             return 0.0
         served_ops = (

@@ -76,7 +76,7 @@ async def list_minutes(db: Database, since: float, until: float, mode: str) -> l
     return [ClientMinute(*row) for row in rows]
 
 
-class AnswerTime(NamedTuple):
+class ResponseTime(NamedTuple):
     """The time that a service took to answer one check."""
 
     at_wall: float  # Unix seconds
@@ -90,20 +90,20 @@ class AnswerTime(NamedTuple):
         return int(self.at_wall // MINUTE_S)
 
 
-async def record_answer_time(db: Database, mode: str, answer: AnswerTime) -> None:
+async def record_answer_time(db: Database, mode: str, answer: ResponseTime) -> None:
     """Write the time of an answer. Raises StorageError."""
     await db.execute(
         "INSERT INTO answer_times (at_wall, lab, service, answer_ms, mode) VALUES (?, ?, ?, ?, ?)", (*answer, mode)
     )
 
 
-async def list_answer_times(db: Database, since: float, until: float, mode: str) -> list[AnswerTime]:
+async def list_answer_times(db: Database, since: float, until: float, mode: str) -> list[ResponseTime]:
     """Return the answers of a time span. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT at_wall, lab, service, answer_ms FROM answer_times WHERE at_wall >= ? AND at_wall < ? AND mode = ?",
         (since, until, mode),
     )
-    return [AnswerTime(*row) for row in rows]
+    return [ResponseTime(*row) for row in rows]
 
 
 @dataclass(frozen=True, slots=True)

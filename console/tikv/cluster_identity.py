@@ -12,7 +12,7 @@ from typing import Any
 
 from console.model.platform import PlatformError
 
-from .pd_client import OTHER_CLUSTER, PdAnswer, PdClient, read_cluster_id
+from .pd_client import OTHER_CLUSTER, PdClient, PdResponse, read_cluster_id
 
 MAX_CLUSTER_ID = 2**64 - 1
 
@@ -26,11 +26,13 @@ class ClusterReplacedError(PlatformError):
 
 async def request_cluster_id(pd: PdClient) -> str:
     """Return the id of the cluster whose PD answers now. Raises PlatformError."""
-    answer = await pd.request_any("GET", "/members")
-    cluster_id = read_cluster_id(answer.body)
+    response = await pd.request_any("GET", "/members")
+    cluster_id = read_cluster_id(response.body)
     is_number = cluster_id.isascii() and cluster_id.isdecimal() and len(cluster_id) <= len(str(MAX_CLUSTER_ID))
     if not is_number or int(cluster_id) > MAX_CLUSTER_ID:
-        raise PlatformError(f"PD does not tell the id of its cluster ({answer.failure})", retryable=not answer.decided)
+        raise PlatformError(
+            f"PD does not tell the id of its cluster ({response.failure})", retryable=not response.decided
+        )
     return cluster_id
 
 
@@ -73,14 +75,14 @@ class ClusterIdentity:
         except PlatformError:
             self._note_replacement(f"the store at the address of {store} refuses the id {self.cluster_id}")
 
-    async def ask_pd(self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None) -> PdAnswer:
+    async def ask_pd(self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None) -> PdResponse:
         """Send a request only to a member that has just told the id. Raises ClusterReplacedError."""
         self.raise_if_replaced()
-        answer = await self._pd.request_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)
-        if answer.error == OTHER_CLUSTER:
-            self._note_other_id(answer.message)
+        response = await self._pd.request_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)
+        if response.error == OTHER_CLUSTER:
+            self._note_other_id(response.message)
             self.raise_if_replaced()
-        return answer
+        return response
 
     @contextlib.asynccontextmanager
     async def cancel_on_replacement(self) -> AsyncIterator[None]:

@@ -47,15 +47,15 @@ class HttpError(Exception):
 
 
 class UnreadResponse:
-    """An answer whose body has not been read yet."""
+    """A response whose body has not been read yet."""
 
-    def __init__(self, answer: aiohttp.ClientResponse, deadline_s: float) -> None:
-        self._answer = answer
+    def __init__(self, response: aiohttp.ClientResponse, deadline_s: float) -> None:
+        self._answer = response
         self._deadline_s = deadline_s
         # After a long body aiohttp 3.14 leaves its own deadline running, which fails the connection's next request.
-        if answer.connection is not None and answer.connection.protocol is not None:
-            answer.connection.protocol.read_timeout = None
-        self.status_code = answer.status
+        if response.connection is not None and response.connection.protocol is not None:
+            response.connection.protocol.read_timeout = None
+        self.status_code = response.status
 
     @property
     def headers(self) -> Mapping[str, str]:
@@ -99,10 +99,10 @@ class HttpConnections:
         headers: Mapping[str, str] | None = None,
         name: str = "",
     ) -> AsyncIterator[UnreadResponse]:
-        """Send a request and yield the answer before its body is read. Raises HttpError.
+        """Send a request and yield the response before its body is read. Raises HttpError.
 
         Args:
-            deadline_s: For the connection, and between two pieces of the answer.
+            deadline_s: For the connection, and between two pieces of the response.
             body: Sent as JSON unless None.
             name: The name that the server's certificate must have.
         """
@@ -120,8 +120,8 @@ class HttpConnections:
                 allow_redirects=False,
                 ssl=context or True,
                 server_hostname=name if context is not None and name else None,
-            ) as answer:
-                yield UnreadResponse(answer, deadline_s)
+            ) as response:
+                yield UnreadResponse(response, deadline_s)
         except aiohttp.ClientError as error:
             raise HttpError(*_describe_error(error)) from error
 

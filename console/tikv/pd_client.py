@@ -27,7 +27,7 @@ DEADLINE_S = 2.0
 PING_DEADLINE_S = 1.0
 MAX_COUNT_BYTES = 2_000  # bytes; a longer answer has a list after its count
 _COUNT_PATTERN = re.compile(rb'\s*\{\s*"count":\s*\d{1,18}(?=\s*,)')
-BAD_ANSWER = "BadAnswer"  # the answer is not in PD's form
+BAD_ANSWER = "BadAnswer"  # the response is not in PD's form
 OTHER_CLUSTER = "OtherCluster"  # the request was not sent; the message is the id that the member has told
 NO_CLUSTER_ID = "NoClusterId"  # the request was not sent, because the member has told no id
 MAX_ID_LENGTH = 40
@@ -37,11 +37,11 @@ Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 
 @dataclass(frozen=True, slots=True)
-class PdAnswer:
+class PdResponse:
     """The outcome of one request."""
 
     member: str
-    # 0 without an answer; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
+    # 0 without a response; then `error` is the name of the error in docs/flight-record.md (`BAD_ANSWER`: not JSON).
     status: int = 0
     body: Any = None  # the decoded JSON, or the text of an error answer
     text: str = ""
@@ -66,14 +66,14 @@ class PdAnswer:
         return f"{self.member}: {' '.join(message.split())}"[:200]
 
 
-NO_MEMBER = PdAnswer("PD", error="NoMember", message="no running PD member is known")
+NO_MEMBER = PdResponse("PD", error="NoMember", message="no running PD member is known")
 
 
 @dataclass
 class PdClient:
     """A client of the HTTP API of PD's members.
 
-    `request_any` tries one member after the other, beginning with the last one that answered, until an answer is
+    `request_any` tries one member after the other, beginning with the last one that answered, until a response is
     decisive.
     """
 
@@ -97,36 +97,38 @@ class PdClient:
         deadline_s: float | None = None,
         count_only: bool = False,
         cluster_id: str = "",
-    ) -> PdAnswer:
+    ) -> PdResponse:
         """Return the first decisive answer, else the last one. `path` begins below `api`.
 
         Args:
             cluster_id: A member gets the request only right after it has told this id.
         """
-        answer = NO_MEMBER
+        response = NO_MEMBER
         members = await self.members()
         for name in sorted(members, key=lambda n: (n != self._last, n)):
             if cluster_id and (objection := await self._check_member(name, members[name], cluster_id, deadline_s)):
-                answer = objection
-                if answer.error == OTHER_CLUSTER:
-                    return answer
+                response = objection
+                if response.error == OTHER_CLUSTER:
+                    return response
                 continue
-            answer = await self.request_member(
+            response = await self.request_member(
                 name, members[name], method, api + path, body, deadline_s=deadline_s, count_only=count_only
             )
-            if answer.decided:
+            if response.decided:
                 self._last = name
-                return answer
-        return answer
+                return response
+        return response
 
-    async def _check_member(self, member: str, url: str, cluster_id: str, deadline_s: float | None) -> PdAnswer | None:
-        """Return None if a member tells this cluster id; else the answer that stands for a request to it."""
-        answer = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
-        found = read_cluster_id(answer.body)
+    async def _check_member(
+        self, member: str, url: str, cluster_id: str, deadline_s: float | None
+    ) -> PdResponse | None:
+        """Return None if a member tells this cluster id; else the response that stands for a request to it."""
+        response = await self.request_member(member, url, "GET", f"{PD_API}/members", deadline_s=deadline_s)
+        found = read_cluster_id(response.body)
         if not found:
-            return PdAnswer(member, error=NO_CLUSTER_ID, message=answer.failure.removeprefix(f"{member}: "))
+            return PdResponse(member, error=NO_CLUSTER_ID, message=response.failure.removeprefix(f"{member}: "))
         if found != cluster_id:
-            return PdAnswer(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
+            return PdResponse(member, error=OTHER_CLUSTER, message=clean_line(found, MAX_ID_LENGTH))
         return None
 
     async def request_member(
@@ -141,7 +143,7 @@ class PdClient:
         deadline_s: float | None = None,
         count_only: bool = False,
         as_text: bool = False,
-    ) -> PdAnswer:
+    ) -> PdResponse:
         """Send one request to one member.
 
         Args:
@@ -149,31 +151,33 @@ class PdClient:
             path: The whole path.
             body: Sent as JSON unless None.
             count_only: Read only the `count` at the beginning of a long list, not a million regions.
-            as_text: A good answer is a page of text, and no JSON.
+            as_text: A good response is a page of text, and no JSON.
         """
         began = time.perf_counter()
         deadline = deadline_s or self.deadline_s
         try:
-            # The deadline holds for each phase, so that a lost SYN and a silent server give different errors. An answer
-            # that arrives slowly has twice that time in all.
+            # The deadline holds for each phase, so that a lost SYN and a silent server give different errors. A
+            # response that arrives slowly has twice that time in all.
             async with asyncio.timeout(2 * deadline):
                 status, content = await self.tls.connect_by_name(
                     url, lambda name: self._send_request(method, url + path, body, headers, deadline, name, count_only)
                 )
             if as_text and status == 200:
-                answer = PdAnswer(member, status, content.decode(errors="replace"))
+                response = PdResponse(member, status, content.decode(errors="replace"))
             else:
-                answer = decode_answer(member, status, content)
+                response = decode_answer(member, status, content)
         except TimeoutError:
-            answer = PdAnswer(member, error="ReadTimeout", message=f"no complete answer within {2 * deadline:g} s")
+            response = PdResponse(member, error="ReadTimeout", message=f"no complete answer within {2 * deadline:g} s")
         except caps.ExcessError as error:
-            answer = PdAnswer(member, error=BAD_ANSWER, message=f"{path}: an answer of {error}")
+            response = PdResponse(member, error=BAD_ANSWER, message=f"{path}: an answer of {error}")
         except HttpError as error:
-            answer = PdAnswer(member, error=error.name, message=str(error)[:200])
+            response = PdResponse(member, error=error.name, message=str(error)[:200])
         except (OSError, ValueError) as error:
-            answer = PdAnswer(member, error=type(error).__name__, message=str(error)[:200])
+            response = PdResponse(member, error=type(error).__name__, message=str(error)[:200])
         elapsed_ms = round((time.perf_counter() - began) * 1000, 1)
-        return PdAnswer(member, answer.status, answer.body, answer.text, answer.error, answer.message, elapsed_ms)
+        return PdResponse(
+            member, response.status, response.body, response.text, response.error, response.message, elapsed_ms
+        )
 
     async def _send_request(
         self,
@@ -188,7 +192,7 @@ class PdClient:
         async with self._connections.stream(
             method, url, body=body, headers=headers, deadline_s=deadline_s, name=name
         ) as response:
-            content = await http_body.read_body(response, caps.PD_ANSWER, MAX_COUNT_BYTES if count_only else None)
+            content = await http_body.read_body(response, caps.PD_RESPONSE, MAX_COUNT_BYTES if count_only else None)
             match = _COUNT_PATTERN.match(content) if count_only and len(content) >= MAX_COUNT_BYTES else None
             return response.status_code, match[0] + b"}" if match else content
 
@@ -206,48 +210,48 @@ def use_fixed_members(urls: Mapping[str, str]) -> Members:
     return list_members
 
 
-def decode_answer(member: str, status: int, content: bytes) -> PdAnswer:
-    """Return an HTTP answer as a value."""
+def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
+    """Return an HTTP response as a value."""
     text = content[:300].decode(errors="replace").strip()
     if status == 400 and PLAIN_TO_TLS in content[:300]:
-        return PdAnswer(member, error=SPEAKS_TLS, message=TLS_ADVICE)
+        return PdResponse(member, error=SPEAKS_TLS, message=TLS_ADVICE)
     if status >= 300:
-        return PdAnswer(member, status, text, text)
+        return PdResponse(member, status, text, text)
     if not content.strip():
-        return PdAnswer(member, status)
+        return PdResponse(member, status)
     try:
-        return PdAnswer(member, status, json_text.decode_json(content, caps.PD_ANSWER), text)
+        return PdResponse(member, status, json_text.decode_json(content, caps.PD_RESPONSE), text)
     except caps.ExcessError as error:
-        return PdAnswer(member, status, None, text, BAD_ANSWER, f"an answer of {error}")
+        return PdResponse(member, status, None, text, BAD_ANSWER, f"an answer of {error}")
     except ValueError:
         # PD answers commands with a plain sentence.
         plain = not text.startswith(("<", "{", "[")) and len(content) <= 300
         if plain:
-            return PdAnswer(member, status, text, text)
-        return PdAnswer(member, status, None, text, BAD_ANSWER, "the answer is not JSON")
+            return PdResponse(member, status, text, text)
+        return PdResponse(member, status, None, text, BAD_ANSWER, "the answer is not JSON")
 
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:
     """Return the URL of every member that can be asked, by PD's name, from one URL or several.
 
-    A given URL is known by the member id in its answers, or else by PD's list. One that is silent keeps a name of its
+    A given URL is known by the member id in its responses, or else by PD's list. One that is silent keeps a name of its
     own, and one that answers for PD without being a member, such as a proxy, is used only if no member is in reach.
     Raises ValueError for URLs of several clusters.
     """
     urls = list(urls)
-    answers = await _request_members(client, urls)
-    url_by_cluster = {read_cluster_id(body): url for url, body in reversed(answers.items()) if read_cluster_id(body)}
+    responses = await _request_members(client, urls)
+    url_by_cluster = {read_cluster_id(body): url for url, body in reversed(responses.items()) if read_cluster_id(body)}
     if len(url_by_cluster) > 1:
         named_urls = " and ".join(reversed(url_by_cluster.values()))
         raise ValueError(f"{named_urls} belong to different clusters; name those of one")
-    listed_members = next(filter(None, map(_read_members, answers.values())), {})
+    listed_members = next(filter(None, map(_read_members, responses.values())), {})
     names = {name for name, _ in listed_members.values()}
     given_urls: dict[str, str] = {}
     proxies: list[str] = []
     for index, url in enumerate(urls):
         if name := await _identify_member(client, url, listed_members):
             given_urls[name] = url
-        elif _read_members(answers[url]):
+        elif _read_members(responses[url]):
             proxies.append(url)
         else:
             own_name = f"pd{index}"
@@ -260,19 +264,19 @@ async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, s
         *(client.request_member(n, u, "GET", PD_PING, deadline_s=PING_DEADLINE_S) for n, u in other_urls.items())
     )
     member_urls = {a.member: other_urls[a.member] for a in pings if a.status} | given_urls
-    if proxies and not names & member_urls.keys():  # whichever member it asks, the answers are the leader's
-        leader = str(read_mapping(read_mapping(answers[proxies[0]]).get("leader")).get("name"))
+    if proxies and not names & member_urls.keys():  # whichever member it asks, the responses are the leader's
+        leader = str(read_mapping(read_mapping(responses[proxies[0]]).get("leader")).get("name"))
         member_urls[leader if leader in names else min(names)] = proxies[0]
     return member_urls
 
 
 async def _request_members(client: PdClient, urls: Sequence[str]) -> dict[str, Any]:
     """Return each URL's list of members. The names of a whole session rest on it, so late ones are asked again."""
-    answers = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
-    if not any(answer.ok for answer in answers.values()):
-        for url in [url for url in urls if answers[url].error == "ReadTimeout"]:
-            answers[url] = await client.request_member(url, url, "GET", f"{PD_API}/members")
-    return {url: answer.body for url, answer in answers.items()}
+    responses = {url: await client.request_member(url, url, "GET", f"{PD_API}/members") for url in urls}
+    if not any(response.ok for response in responses.values()):
+        for url in [url for url in urls if responses[url].error == "ReadTimeout"]:
+            responses[url] = await client.request_member(url, url, "GET", f"{PD_API}/members")
+    return {url: response.body for url, response in responses.items()}
 
 
 async def _identify_member(client: PdClient, url: str, listed: Mapping[str, tuple[str, str]]) -> str | None:
@@ -294,7 +298,7 @@ def _spell_loopback(url: str) -> str:
 
 
 def read_cluster_id(members: Any) -> str:
-    """Return the id of the cluster in an answer to `/members`; empty if there is none."""
+    """Return the id of the cluster in a response to `/members`; empty if there is none."""
     return str(read_mapping(read_mapping(members).get("header")).get("cluster_id") or "")
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from console.model.cluster_level import DEFAULT_REPLICAS
 
-from .pd_answers import AnswerError
+from .pd_responses import ResponseError
 
 MAX_RULES = 20_000  # TiDB makes a few for each table or partition with a policy
 
@@ -122,14 +122,14 @@ def parse_placement(rules_body: Any, groups_body: Any, labels: Mapping[str, Mapp
         rules = msgspec.convert(rules_body, list[_Rule])
         groups = {group.id: group for group in msgspec.convert(groups_body or [], list[_Group])}
     except msgspec.ValidationError as error:
-        raise AnswerError(str(error)) from error
+        raise ResponseError(str(error)) from error
     if len(rules) > MAX_RULES:
-        raise AnswerError(f"more than {MAX_RULES:,} rules")
+        raise ResponseError(f"more than {MAX_RULES:,} rules")
     groups = {rule.group_id: _Group(rule.group_id) for rule in rules} | groups
     layouts = dict.fromkeys(_build_layout(_select_rules(found, groups), labels) for found in _list_ranges(rules))
     with_voters = tuple(layout for layout in layouts if layout.count > 0)
     if not with_voters:
-        raise AnswerError("no rule asks for a voter")
+        raise ResponseError("no rule asks for a voter")
     return Placement(with_voters)
 
 

@@ -140,10 +140,10 @@ class RawClient:
     async def read_checksum(self, region: RegionRoute, store: int, start: bytes, end: bytes) -> RawResult:
         """Find the `Checksum` of a range on one replica, as `read_replica` finds a value."""
         fields = {"ranges": [{"start_key": start, "end_key": end}]}
-        result, answer = await self._call("RawChecksum", start, fields, region, store, _REPLICA_READ)
-        if answer is None:
+        result, response = await self._call("RawChecksum", start, fields, region, store, _REPLICA_READ)
+        if response is None:
             return result
-        return RawResult(OperationOutcome.DONE, result.store, (Checksum(answer.checksum, answer.total_kvs),))
+        return RawResult(OperationOutcome.DONE, result.store, (Checksum(response.checksum, response.total_kvs),))
 
     async def touch(self, key: bytes, store: int) -> RawResult:
         """Let a store read a key without fetching its value. Only the leader of its region does so.
@@ -155,8 +155,8 @@ class RawClient:
         if region is not None and store not in region.peers:
             return RawResult(OperationOutcome.NOT_DONE, error=f"store {store} no longer holds the region")
         fields = {"ranges": [{"start_key": key, "end_key": key + b"\0"}]}
-        result, answer = await self._call("RawChecksum", key, fields, region, store)
-        if region is not None and answer is not None:
+        result, response = await self._call("RawChecksum", key, fields, region, store)
+        if region is not None and response is not None:
             region.note_leader(store)
         return result
 
@@ -167,15 +167,15 @@ class RawClient:
     async def swap(self, key: bytes, expected: bytes | None, value: bytes) -> RawResult:
         """Write a key if it has the expected value."""
         fields = {"key": key, "value": value, "previous_not_exist": expected is None, "previous_value": expected or b""}
-        result, answer = await self._call("RawCompareAndSwap", key, fields)
-        if answer is None or answer.succeed:
+        result, response = await self._call("RawCompareAndSwap", key, fields)
+        if response is None or response.succeed:
             return result
         return RawResult(
-            OperationOutcome.NOT_DONE, result.store, (None if answer.previous_not_exist else answer.previous_value,)
+            OperationOutcome.NOT_DONE, result.store, (None if response.previous_not_exist else response.previous_value,)
         )
 
     async def scan(self, prefix: bytes, most: int) -> RawResult:
-        """List the keys that have a prefix, region by region; it ends with the answer that brings `most` together."""
+        """List the keys that have a prefix, region by region; it ends with the response that brings `most` together."""
         start = prefix
         end = prefix + b"\xff"
         keys = list[bytes]()
@@ -183,13 +183,13 @@ class RawClient:
             region = await self.find_region(start)
             stop = min(end, region.end) if region is not None and region.end else end
             fields = {"start_key": start, "end_key": stop, "limit": SCAN_LIMIT, "key_only": True}
-            result, answer = await self._call("RawScan", start, fields, region=region)
-            if answer is None:
+            result, response = await self._call("RawScan", start, fields, region=region)
+            if response is None:
                 return result
-            if any(pair.HasField("error") for pair in answer.kvs):  # A failed scan has one pair, with its error.
+            if any(pair.HasField("error") for pair in response.kvs):  # A failed scan has one pair, with its error.
                 return RawResult(OperationOutcome.NOT_DONE, result.store, error=f"{result.store}: the scan failed")
-            keys += (pair.key for pair in answer.kvs if start <= pair.key < stop)
-            start = keys[-1] + b"\0" if keys and len(answer.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
+            keys += (pair.key for pair in response.kvs if start <= pair.key < stop)
+            start = keys[-1] + b"\0" if keys and len(response.kvs) >= SCAN_LIMIT and keys[-1] >= start else stop
             if start >= end or len(keys) >= most:
                 return RawResult(OperationOutcome.DONE, result.store, (keys,))
 
@@ -243,7 +243,7 @@ class RawClient:
         store: int | None = None,
         flags: Mapping[str, bool] | None = None,
     ) -> tuple[RawResult, Any]:
-        """Send one request, once. Returns its outcome, and the answer if it was served."""
+        """Send one request, once. Returns its outcome, and the response if it was served."""
         region = region or await self.find_region(key)
         if region is None:
             return RawResult(OperationOutcome.NOT_DONE, error="PD does not say where the key is"), None
@@ -260,7 +260,7 @@ class RawClient:
         self.sent[name] += 1
         try:
             async with asyncio.timeout(DEADLINE_S):
-                answer = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
+                response = await self._exchange(channel, method, _RAW_MESSAGES[method](context=context, **fields))
         except CALL_ERRORS as error:
             if self._channels.get(store, ("", None))[1] is channel:
                 self._channels.pop(store)[1].close()  # the store may come back at another port
@@ -269,15 +269,15 @@ class RawClient:
                 await self._identity.note_refusal(name)
                 return RawResult(OperationOutcome.NOT_DONE, name, error=f"{name}: it belongs to another cluster"), None
             return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {describe_call_error(error)}"), None
-        if answer.HasField("region_error"):
+        if response.HasField("region_error"):
             if region.former == store and not is_to_leader:  # a store that refuses writes may still answer reads
                 region.former = None
-            return _read_refusal(answer.region_error, region, store, name), None
-        if text := getattr(answer, "error", ""):
+            return _read_refusal(response.region_error, region, store, name), None
+        if text := getattr(response, "error", ""):
             return RawResult(OperationOutcome.UNKNOWN, name, error=f"{name}: {text[:200]}"), None
         if is_to_leader:
             region.note_leader(store)
-        return RawResult(OperationOutcome.DONE, name), answer
+        return RawResult(OperationOutcome.DONE, name), response
 
     async def _exchange(self, channel: Channel, method: str, request: Any) -> Any:
         reply = _RAW_MESSAGES[f"{method}Answer"]
@@ -307,10 +307,10 @@ def _is_id_refused(error: Exception) -> bool:
     return error.status is Status.INVALID_ARGUMENT and "cluster id" in (error.message or "")
 
 
-def _add_value(result: RawResult, answer: Any) -> RawResult:
-    if answer is None:
+def _add_value(result: RawResult, response: Any) -> RawResult:
+    if response is None:
         return result
-    return RawResult(OperationOutcome.DONE, result.store, (None if answer.not_found else answer.value,))
+    return RawResult(OperationOutcome.DONE, result.store, (None if response.not_found else response.value,))
 
 
 def _read_refusal(refusal: Any, region: RegionRoute, store: int, name: str) -> RawResult:

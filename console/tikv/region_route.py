@@ -13,7 +13,7 @@ from console.model.finite_number import parse_whole
 from console.model.platform import PlatformError
 
 from .pd_client import PdClient
-from .region_answers import is_learner
+from .region_responses import is_learner
 
 
 @dataclass(slots=True)
@@ -46,10 +46,10 @@ class RegionRoute:
 async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
     """Return the region of a key as PD describes it now; None if it does not tell."""
     try:
-        answer = await pd.request_any("GET", f"/region/key/{quote(key, safe='')}")
+        response = await pd.request_any("GET", f"/region/key/{quote(key, safe='')}")
     except PlatformError:
         return None
-    region = parse_region(answer.body) if answer.ok else None
+    region = parse_region(response.body) if response.ok else None
     return region if region is not None and region.holds(key) else None
 
 

@@ -56,14 +56,14 @@ class TimestampClient:
                 call = StreamStreamMethod(
                     self._channels[member], "/pdpb.PD/Tso", type(request), _MESSAGES["TsoResponse"]
                 )
-                answers = await call([request])
+                responses = await call([request])
         except CALL_ERRORS as error:
             if not isinstance(error, GRPCError) and member in self._channels:
                 self._channels.pop(member).close()  # The member may come back at another port.
             raise PlatformError(f"{member}: {describe_call_error(error)}") from error
-        if not answers or answers[0].header.error.type or not answers[0].HasField("timestamp"):
+        if not responses or responses[0].header.error.type or not responses[0].HasField("timestamp"):
             raise PlatformError(f"{member}: its answer has no timestamp")
-        timestamp = answers[0].timestamp
+        timestamp = responses[0].timestamp
         return int((timestamp.physical << LOGICAL_BITS) + timestamp.logical)
 
     def close(self) -> None:

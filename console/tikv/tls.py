@@ -16,10 +16,10 @@ from .address import get_host
 
 T = TypeVar("T")
 
-# The answer of Go's HTTP server to a plain request on a TLS port, and the beginning of a TLS record.
+# The response of Go's HTTP server to a plain request on a TLS port, and the beginning of a TLS record.
 PLAIN_TO_TLS = b"Client sent an HTTP request to an HTTPS server"
 TLS_ALERT = b"\x15\x03"
-SPEAKS_TLS = "SpeaksTls"  # the name of this error in an answer
+SPEAKS_TLS = "SpeaksTls"  # the name of this error in a response
 MAX_NAMES = 16  # names of one URL, tried one after the other
 _NAME_MISMATCH_CODES = (62, 64)  # X509_V_ERR_HOSTNAME_MISMATCH, X509_V_ERR_IP_ADDRESS_MISMATCH
 TLS_ADVICE = "it speaks TLS: give its CA (and a client certificate) under [tls] in the settings, or https:// in --pd"

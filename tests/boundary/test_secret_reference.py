@@ -8,14 +8,14 @@ import pytest
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.model.text import clean_line
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 
 
 @pytest.mark.parametrize(
     "held", [{"data": {"data": {"pager": "pagerduty:abc12"}}}, {"data": {"pager": "pagerduty:abc12"}}], ids=["v2", "v1"]
 )
 def test_a_field_of_a_secret_in_vault(held: object) -> None:
-    vault = LocalHttp(LocalAnswer(body=held))
+    vault = LocalHttp(LocalResponse(body=held))
     with serve_http(vault) as url:
         environ = {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"}
         assert resolve_secret("vault:secret/data/chaos#pager", environ) == "pagerduty:abc12"
@@ -27,12 +27,12 @@ def test_a_field_of_a_secret_in_vault(held: object) -> None:
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (LocalAnswer(403, {"errors": ["permission denied"]}), "Vault answered 403"),
-        (LocalAnswer(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
-        (LocalAnswer(0), "no answer"),
+        (LocalResponse(403, {"errors": ["permission denied"]}), "Vault answered 403"),
+        (LocalResponse(200, {"data": {"data": {"other": "x"}}}), "no text field of that name"),
+        (LocalResponse(0), "no answer"),
     ],
 )
-def test_what_vault_does_not_give_is_one_line(answer: LocalAnswer, said: str) -> None:
+def test_what_vault_does_not_give_is_one_line(answer: LocalResponse, said: str) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(MissingSecretError, match=said) as raised:
         resolve_secret("vault:secret/data/chaos#pager", {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"})
     assert "\n" not in str(raised.value)

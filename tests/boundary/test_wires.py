@@ -13,7 +13,7 @@ from console.observe.clock import Clock
 from console.observe.supervised_source import SourceError
 from console.observe.tikv_metrics import StoreMetricsSource
 from console.platforms.docker.engine import Engine, EngineEndpoint, EngineError
-from console.platforms.docker.engine.answer_caps import collect_output, split_lines
+from console.platforms.docker.engine.response_caps import collect_output, split_lines
 from console.tikv.http_connections import HttpConnections
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS

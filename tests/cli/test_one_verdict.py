@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from console.cli.main import run
-from tests.local_http import LocalAnswer, LocalHttp, LocalRequest, serve_http
+from tests.local_http import LocalHttp, LocalRequest, LocalResponse, serve_http
 
 PREFIX = "/pd/api/v1"
 SCHEDULE = {"leader-schedule-limit": 4, "region-schedule-limit": 2048, "replica-schedule-limit": 64}
@@ -22,7 +22,7 @@ class OnePd(LocalHttp):
         super().__init__()
         self._schedule, self._status = schedule, status
 
-    def take(self, asked: LocalRequest) -> LocalAnswer:
+    def take(self, asked: LocalRequest) -> LocalResponse:
         member = {"name": "pd0", "member_id": 1, "client_urls": ["http://pd0:2379"], "health": True}
         answers: dict[str, Any] = {
             "/ping": {},
@@ -38,10 +38,10 @@ class OnePd(LocalHttp):
         }
         path = asked.path.partition("?")[0].removeprefix(PREFIX)
         if path.startswith("/regions/check/"):
-            return LocalAnswer(body={"count": 0, "regions": []})
+            return LocalResponse(body={"count": 0, "regions": []})
         if asked.path == "/v3/maintenance/status":
-            return LocalAnswer(body={"leader": "1", "raftTerm": "2"})
-        return LocalAnswer(body=answers[path]) if path in answers else LocalAnswer(404)
+            return LocalResponse(body={"leader": "1", "raftTerm": "2"})
+        return LocalResponse(body=answers[path]) if path in answers else LocalResponse(404)
 
     def _build_store(self, number: int) -> dict[str, Any]:
         status = {"capacity": "500GiB", "available": "400GiB", "leader_count": 4, "region_count": 12, "slow_score": 1}

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from console.cluster import fold, fold_all
 from console.model.cluster import Cluster, Workload
-from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.observation import HttpResponse, Observation, Reach
 from console.observe.record import read_record
 from tests.conftest import RECORDS
 from tests.marks import parametrize_first_quick
@@ -150,7 +150,7 @@ def test_a_bad_row_spoils_nothing_else() -> None:
     ],
 )
 def test_each_end_of_a_request_is_its_own(data: Any, reach: Reach) -> None:
-    assert HttpAnswer.parse(data).reach is reach
+    assert HttpResponse.parse(data).reach is reach
 
 
 def test_a_silence_began_when_the_question_was_put() -> None:

@@ -19,7 +19,7 @@ from console.model.observation import DOCKER, YCSB, Observation, build_instance_
 from console.observe.tikv_metrics import reduce_sql_metrics
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, parse_pod
 from console.tikv.command_line import find_bound_port, find_program_role
-from console.tikv.pd_answers import reduce_sql_servers
+from console.tikv.pd_responses import reduce_sql_servers
 
 OK, REFUSED = {"status": 200}, {"error": "ConnectError", "msg": "Connection refused"}
 PAGE = """process_start_time_seconds 1.79e+09

@@ -13,7 +13,7 @@ from console.consistency.oracles.settling import SettlingChecker
 from console.demo.tape.virtual_session import run_in_virtual_time
 from console.model.oracles import OracleResult
 from console.settings import Settings
-from console.tikv.pd_client import PdAnswer
+from console.tikv.pd_client import PdResponse
 from console.tikv.timestamp_client import LOGICAL_BITS
 
 from .test_sql import build_lab
@@ -27,7 +27,7 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
         began = lab.read_wall()
         learners = {"tikv": 0, "tiflash": 0}
 
-        async def answer(_method: str, path: str, **_: Any) -> PdAnswer:
+        async def answer(_method: str, path: str, **_: Any) -> PdResponse:
             stores = [
                 {
                     "store": {
@@ -41,7 +41,7 @@ def settle(*, on_tiflash: int = 0, on_tikv: int = 0, advances: bool = True, thro
             ]
             resolved = int(1000 * (lab.read_wall() if advances else began)) << LOGICAL_BITS
             count = sum(learners.values()) if path.endswith("learner-peer") else 0
-            return PdAnswer("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
+            return PdResponse("pd0", 200, {"count": count, "stores": stores, "min_resolved_ts": resolved})
 
         lab.pd.request_any = lambda method, path, *_, **__: answer(method, path)
         order = replace(build_config(lab, Path(), Settings(), "run", 3), settle_s=3, through_sql=through_sql)

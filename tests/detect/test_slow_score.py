@@ -12,7 +12,7 @@ from console.model.cluster import Cluster, Member, Observer, PdStore, Probe, Sto
 from console.model.incident import Finding, Vantage
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
-from console.tikv.pd_answers import reduce_stores
+from console.tikv.pd_responses import reduce_stores
 
 from .builders import run_detector
 

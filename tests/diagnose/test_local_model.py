@@ -12,7 +12,7 @@ import pytest
 from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings
 from console.settings import DiagnoseSettings
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 
 from .test_model_client import API_KEY, build_kill_bundle, collect_chunks, collect_failure
@@ -80,7 +80,7 @@ async def test_it_gets_its_own_headers_and_no_key(server: Server, monkeypatch: p
 
 
 async def test_a_redirect_is_not_followed(server: Server) -> None:
-    with serve_http(LocalHttp(LocalAnswer(307, headers={"Location": f"{server[1]}/v1/chat/completions"}))) as url:
+    with serve_http(LocalHttp(LocalResponse(307, headers={"Location": f"{server[1]}/v1/chat/completions"}))) as url:
         _, line = await collect_failure(create_client(url))
     assert "307" in line
     assert not server[0].requests

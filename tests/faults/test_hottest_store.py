@@ -6,8 +6,8 @@ import pytest
 
 from console.model.platform import PlatformError
 from console.platforms.docker.lab import DockerLab
-from console.tikv.pd_answers import reduce_flow
-from console.tikv.pd_client import PdAnswer
+from console.tikv.pd_client import PdResponse
+from console.tikv.pd_responses import reduce_flow
 
 from .bed import STORES, SimBed
 from .fixtures import Hand
@@ -23,8 +23,8 @@ async def test_it_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand
 
 
 async def test_before_there_are_requests_nobody_guesses(lab: DockerLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def answer_with_panic(*_: object, **__: object) -> PdAnswer:
-        return PdAnswer("pd0", 500, None, "runtime error: invalid memory address")
+    async def answer_with_panic(*_: object, **__: object) -> PdResponse:
+        return PdResponse("pd0", 500, None, "runtime error: invalid memory address")
 
     monkeypatch.setattr(lab.pd, "request_any", answer_with_panic)
     with pytest.raises(PlatformError):

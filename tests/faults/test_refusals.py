@@ -189,7 +189,7 @@ async def test_the_guard_waits_a_while_for_a_replica_that_lags(hand: Hand, monke
         return next(answers)
 
     monkeypatch.setattr(PdQueries, "find_replica_shortage", find_shortage)
-    monkeypatch.setattr(injection_planner, "SHARED_ANSWER_S", 0.01)
+    monkeypatch.setattr(injection_planner, "SHARED_RESPONSE_S", 0.01)
     if not catches_up:
         monkeypatch.setattr(injection_planner, "REPLICA_WAIT_S", 0.05)
     preview = await hand.actor.preview(InjectionRequest("kill", "tikv1", NO_PARAMS), read_monitored_cluster)

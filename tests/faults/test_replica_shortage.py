@@ -14,7 +14,7 @@ from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.sim.physics.world import World
 from console.tikv.pd_client import PdClient, use_fixed_members
-from tests.tikv.test_pd_client import build_http_answer, serve_handler
+from tests.tikv.test_pd_client import build_http_response, serve_handler
 
 from .bed import SimBed
 
@@ -52,15 +52,15 @@ async def ask_shortage(answer: Callable[[str], bytes | None]) -> tuple[dict[int,
 
 
 async def test_none_lacking_is_three_short_answers() -> None:
-    assert await ask_shortage(lambda check: build_http_answer(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
+    assert await ask_shortage(lambda check: build_http_response(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [1, 40, MAX_REGIONS_READ])
 async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
-    listed = build_http_answer(200, build_short_regions(number))
+    listed = build_http_response(200, build_short_regions(number))
     found, unread, _ = await ask_shortage(
-        lambda check: listed if check == "down-peer" else build_http_answer(200, EMPTY_ANSWER)
+        lambda check: listed if check == "down-peer" else build_http_response(200, EMPTY_ANSWER)
     )
     assert (len(found), unread) == (number, "")
     assert found[1] == {1, 2}
@@ -69,9 +69,9 @@ async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
 @pytest.mark.thorough
 async def test_a_list_beyond_that_is_not_read_and_not_taken_for_none() -> None:
     """A large cluster that lost a store lists all of its regions."""
-    listed = build_http_answer(200, build_short_regions(30_000))
+    listed = build_http_response(200, build_short_regions(30_000))
     found, unread, paths = await ask_shortage(
-        lambda check: listed if check == "pending-peer" else build_http_answer(200, EMPTY_ANSWER)
+        lambda check: listed if check == "pending-peer" else build_http_response(200, EMPTY_ANSWER)
     )
     assert found == {}
     assert "30,000 regions lack a replica (pending-peer)" in unread
@@ -81,10 +81,10 @@ async def test_a_list_beyond_that_is_not_read_and_not_taken_for_none() -> None:
 @pytest.mark.parametrize(
     "answer",
     [
-        build_http_answer(500, b"no leader"),
-        build_http_answer(200, b"<html>"),
-        build_http_answer(200, b'{"count":2,"regions":7}'),
-        build_http_answer(200, b"[]"),
+        build_http_response(500, b"no leader"),
+        build_http_response(200, b"<html>"),
+        build_http_response(200, b'{"count":2,"regions":7}'),
+        build_http_response(200, b"[]"),
     ],
 )
 async def test_no_answer_is_not_none_lacking(answer: bytes) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.platforms.docker.lab import DockerLab
-from console.tikv.pd_answers import reduce_labels
+from console.tikv.pd_responses import reduce_labels
 
 from .bed import MEMBERS, STORES, SimBed
 

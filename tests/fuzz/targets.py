@@ -38,7 +38,7 @@ from console.observe.pd import (
     SQL_POLL,
     STORE_POLLS,
     VIEW_POLLS,
-    reduce_answer,
+    reduce_response,
 )
 from console.observe.record import RecordError, read_record
 from console.observe.tikv_metrics import reduce_metrics, reduce_sql_metrics
@@ -55,9 +55,9 @@ from console.sim.physics.world import World
 from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.sim.wire.tikv.metrics import render_tikv_metrics
-from console.tikv import region_answers
-from console.tikv.pd_answers import AnswerError
+from console.tikv import region_responses
 from console.tikv.pd_client import decode_answer
+from console.tikv.pd_responses import ResponseError
 from tests.conftest import RECORDS
 from tests.consistency.histories import format_lines, generate_case
 from tests.diagnose.test_model_boundary import KILL_BUNDLE, build_answer
@@ -104,7 +104,7 @@ def reduce_pd_answer(given: list[Any]) -> None:
     """Reduce one answer of PD from its bytes to an observation."""
     path, said = given
     body = json.dumps(said).encode(errors="surrogatepass")
-    kept = reduce_answer(PD_QUESTIONS[path], decode_answer("pd0", 200, body))
+    kept = reduce_response(PD_QUESTIONS[path], decode_answer("pd0", 200, body))
     assert {"body", "error"} & set(kept)
     json_text.check_value(kept)
 
@@ -120,12 +120,12 @@ def read_region_answers() -> list[Any]:
 def reduce_region_answer(said: Any) -> None:
     """Reduce one answer as each of PD's answers about regions."""
     body = decode_answer("pd0", 200, json.dumps(said).encode(errors="surrogatepass")).body
-    region_answers.list_hot_regions(body, 12)
-    with contextlib.suppress(AnswerError):
-        region_answers.map_operators(body)
-    with contextlib.suppress(AnswerError):
-        for row in region_answers.reduce_region_rows(body):
-            region_answers.format_key(row.get("start", ""))
+    region_responses.list_hot_regions(body, 12)
+    with contextlib.suppress(ResponseError):
+        region_responses.map_operators(body)
+    with contextlib.suppress(ResponseError):
+        for row in region_responses.reduce_region_rows(body):
+            region_responses.format_key(row.get("start", ""))
 
 
 @cache
@@ -140,7 +140,7 @@ def build_world() -> World:
 def _decode_answer(said: Any) -> Any:
     """Decode an answer as the engine's client does; return None if it refuses it."""
     with contextlib.suppress(ValueError):
-        return json_text.decode_json(json.dumps(said), caps.ENGINE_ANSWER)
+        return json_text.decode_json(json.dumps(said), caps.ENGINE_RESPONSE)
 
 
 def reduce_inspection(inspected: Any) -> None:

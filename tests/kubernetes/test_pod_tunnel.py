@@ -17,7 +17,7 @@ from console.faults.kind import InjectionSpec
 from console.model.component import Role
 from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
-from console.model.observation import HttpAnswer, Reach
+from console.model.observation import HttpResponse, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import tunnel_pool
 from console.platforms.kubernetes.checks import TUNNEL_PERMISSIONS
@@ -79,7 +79,7 @@ async def find_store(lab: KubeLab) -> str:
 
 
 async def read_reach(url: str, deadline_s: float = TIMEOUT_S) -> Reach:
-    return HttpAnswer.parse(await probe.get(url, "/status", deadline_s)).reach
+    return HttpResponse.parse(await probe.get(url, "/status", deadline_s)).reach
 
 
 async def wait_for_verdict(url: str) -> Reach:

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from console.model.cluster_level import Level
-from console.model.observation import KUBE, HttpAnswer, Reach
+from console.model.observation import KUBE, HttpResponse, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import port_bridge
 from console.platforms.kubernetes.api.port_bridge import PortBridge
@@ -37,7 +37,7 @@ async def url(server: SimServer) -> AsyncIterator[str]:
 
 
 async def read_reach(url: str) -> Reach:
-    return HttpAnswer.parse(await probe.get(url, "/status", TIMEOUT_S)).reach
+    return HttpResponse.parse(await probe.get(url, "/status", TIMEOUT_S)).reach
 
 
 async def test_a_request_that_is_not_passed_on_tells_nothing(url: str, server: SimServer, kube: KubeServer) -> None:

@@ -38,12 +38,12 @@ HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadT
 
 def test_who_does_not_answer_is_asked_at_the_full_pace_unless_many_do_not() -> None:
     pace = Pace(lambda: 1000)
-    pace.note_answer("tikv1", SILENT_ANSWER)
+    pace.note_response("tikv1", SILENT_ANSWER)
     assert (pace.get_share("tikv1"), pace.get_share("tikv2") > 40) == (1, True)
     for n in range(4 * FULL_PACE_PROCESSES):
-        pace.note_answer(f"tikv{n}", SILENT_ANSWER)
+        pace.note_response(f"tikv{n}", SILENT_ANSWER)
     assert pace.get_share("tikv1") == 4
-    pace.note_answer("tikv1", HEALTHY_ANSWER)
+    pace.note_response("tikv1", HEALTHY_ANSWER)
     assert pace.get_share("tikv1") > 40
 
 
@@ -54,33 +54,33 @@ def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str,
     pace = Pace(lambda: 3)
     assert pace.poll_rate is PollRate.FULL  # nothing is known yet
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.get_period(PORT) == PERIODS[PORT].calm == 1.0
     assert pace.get_period(Poll.PD_STORES, unit_s=2.0) == 4.0
     assert pace.get_period(PORT, share=40) == 10.0, "many share the limit, so it is longer than that anyway"
-    pace.note_answer("tikv1", sign)
+    pace.note_response("tikv1", sign)
     assert pace.get_period(PORT) == PERIODS[PORT].full == 0.25
     for n in range(CALM_AFTER_ANSWERS + 2):  # the return of tikv1 is news too
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.CALM
 
 
 def test_a_failure_that_is_no_news_any_more_costs_half_the_polls() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.STEADY
     assert pace.get_period(PORT) == PERIODS[PORT].steady == 0.5
-    pace.note_answer("tikv2", SILENT_ANSWER)
+    pace.note_response("tikv2", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL
 
 
 def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
+        pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 80.0 + n % 7})
     assert pace.poll_rate is PollRate.CALM
-    pace.note_answer("tikv1", {"status": 200, "rtt_ms": 300.0})
+    pace.note_response("tikv1", {"status": 200, "rtt_ms": 300.0})
     assert pace.poll_rate is PollRate.FULL
 
 
@@ -89,13 +89,13 @@ def test_a_calm_cluster_at_which_nobody_does_anything_is_asked_half_as_often() -
     pace.set_operator_idle(True)
     assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.IDLE
     assert pace.get_period(PORT) == PERIODS[PORT].idle == 2.0
     pace.set_operator_idle(False)
     assert pace.poll_rate is PollRate.CALM
     pace.set_operator_idle(True)
-    pace.note_answer("tikv1", SILENT_ANSWER)
+    pace.note_response("tikv1", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL
 
 
@@ -103,16 +103,16 @@ def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
     """The first answer waits for the start of the console itself."""
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
+        pace.note_response(f"tikv{n % 3}", {"status": 200, "rtt_ms": 150.0 if n < 3 else 2.0})
     assert pace.poll_rate is PollRate.CALM
-    pace.note_answer("tikv1", {"status": 200, "rtt_ms": SLOW_ANSWER_MS})
+    pace.note_response("tikv1", {"status": 200, "rtt_ms": SLOW_ANSWER_MS})
     assert pace.poll_rate is PollRate.FULL
 
 
 async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> None:
     pace, clock, requested = Pace(lambda: 3), Clock(), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     pace.set_operator_idle(True)
 
     async def note_poll() -> None:
@@ -147,16 +147,16 @@ def test_an_answer_that_waits_for_the_metrics_is_no_news(
 ) -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     with pace.expect_delay("tikv1"):
-        pace.note_answer(name, answer)
+        pace.note_response(name, answer)
     assert pace.poll_rate is poll_rate
 
 
 def test_in_a_crowd_only_a_missing_answer_is_news() -> None:
     pace = Pace(lambda: 3, lambda: True)
     for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
-        pace.note_answer("pd0", answer)
+        pace.note_response("pd0", answer)
     assert pace.poll_rate is PollRate.CALM
-    pace.note_answer("pd0", SILENT_ANSWER)
+    pace.note_response("pd0", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL

@@ -11,7 +11,7 @@ from console.observe.clock import Clock
 from console.observe.pace import FIXED_PACE
 from console.observe.pd import LONG_LIST_FACTOR, LONG_LIST_ITEMS, PdMemberProbe
 from console.tikv.pd_client import PdClient, use_fixed_members
-from tests.tikv.test_pd_client import build_http_answer, serve_handler
+from tests.tikv.test_pd_client import build_http_response, serve_handler
 
 
 @pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
@@ -25,7 +25,7 @@ async def test_a_long_list_is_seldom_asked_for(listed: int, expected: int) -> No
             enough.set()
             await asyncio.sleep(60)
         requested[path] += 1
-        return build_http_answer(200, b'{"count":%d,"regions":[]}' % listed if "/check/" in path else b"{}")
+        return build_http_response(200, b'{"count":%d,"regions":[]}' % listed if "/check/" in path else b"{}")
 
     async with serve_handler(answer_request) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=10)

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
-from console.model.observation import HttpAnswer, Reach
+from console.model.observation import HttpResponse, Reach
 from console.observe import probe
 from tests.ports import reserve_port
 
@@ -72,24 +72,24 @@ async def answer_nonsense(_: asyncio.StreamReader, writer: asyncio.StreamWriter)
 async def test_how_a_request_ends(handler: Handler, reach: Reach) -> None:
     async with run_server(handler) as url:
         data = await probe.get(url, "/status", 0.3)
-    assert HttpAnswer.parse(data).reach is reach
+    assert HttpResponse.parse(data).reach is reach
     assert data["rtt_ms"] >= 0
 
 
 async def test_nobody_there_is_refused() -> None:
     with reserve_port() as port:
         data = await probe.get(f"http://127.0.0.1:{port}", "/status", 1.0)
-    assert HttpAnswer.parse(data).reach is Reach.REFUSED
+    assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
 async def test_a_name_that_is_gone_is_refused() -> None:
     data = await probe.get("http://no-such-host.invalid:80", "/status", 5.0)
-    assert HttpAnswer.parse(data).reach is Reach.REFUSED
+    assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:99999", "http://127.0.0.1:x", "http://[::1"])
 async def test_what_is_no_address_is_an_answer_too(url: str) -> None:
-    assert HttpAnswer.parse(await probe.get(url, "/status", 1.0)).reach is Reach.UNKNOWN
+    assert HttpResponse.parse(await probe.get(url, "/status", 1.0)).reach is Reach.UNKNOWN
 
 
 async def test_a_lost_syn_is_unreachable() -> None:
@@ -108,7 +108,7 @@ async def test_a_lost_syn_is_unreachable() -> None:
     data = await probe.get(f"http://127.0.0.1:{full.getsockname()[1]}", "/status", 0.3)
     for s in (*fillers, full):
         s.close()
-    assert HttpAnswer.parse(data).reach is Reach.UNREACHABLE
+    assert HttpResponse.parse(data).reach is Reach.UNREACHABLE
 
 
 async def test_an_idle_connection_tells_when_the_other_side_ends_it() -> None:

@@ -16,8 +16,8 @@ from console.model.observation import Observation
 from console.model.region_health import RegionState, evaluate_regions
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
-from console.tikv.pd_client import PdAnswer
-from console.tikv.region_answers import format_key, list_hot_regions, map_operators, reduce_region_rows
+from console.tikv.pd_client import PdResponse
+from console.tikv.region_responses import format_key, list_hot_regions, map_operators, reduce_region_rows
 from tests.fuzz.targets import read_region_answers
 
 
@@ -65,8 +65,8 @@ def test_any_shape_folds(data: Any) -> None:
 
 
 async def test_a_failure_keeps_the_last_list() -> None:
-    async def refuse(path: str, count_only: bool) -> PdAnswer:
-        return PdAnswer("pd0", error="ConnectError")
+    async def refuse(path: str, count_only: bool) -> PdResponse:
+        return PdResponse("pd0", error="ConnectError")
 
     seen = [build_list(0)]
     await RegionSource(refuse, Clock(), seen.append).emit_list()
@@ -86,10 +86,10 @@ async def test_of_thousands_the_troubled_ones_are_listed() -> None:
         "/operators": ["merge-region {merge: region 7000 to 7001} (kind:merge, region:7000(1, 1), createAt:now)"],
     }
 
-    async def answer(path: str, count_only: bool) -> PdAnswer:
+    async def answer(path: str, count_only: bool) -> PdResponse:
         if path == "/region/id/7000":  # it was merged a moment ago
-            return PdAnswer("pd0", 404, text="region 7000 not found")
-        return PdAnswer("pd0", 200, bodies.get(path, {"count": 0}))
+            return PdResponse("pd0", 404, text="region 7000 not found")
+        return PdResponse("pd0", 200, bodies.get(path, {"count": 0}))
 
     seen: list[Observation] = []
     await RegionSource(answer, Clock(), seen.append).emit_list()

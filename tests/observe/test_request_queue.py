@@ -62,7 +62,7 @@ async def test_who_is_silent_or_gives_up_keeps_nobody_waiting() -> None:
 async def test_a_poll_that_fails_gives_its_turn_back() -> None:
     pace, order, enough = Pace(lambda: 3), asyncio.Queue[str](), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
     async def raise_error() -> None:
         order.put_nowait("fails")
@@ -83,11 +83,11 @@ async def test_a_poll_that_fails_gives_its_turn_back() -> None:
     answering.cancel()
 
 
-@pytest.mark.parametrize("sign", [lambda pace: pace.note_answer("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
+@pytest.mark.parametrize("sign", [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
 async def test_the_first_bad_answer_and_news_rouse_who_rests(sign: Callable[[Pace], None]) -> None:
     pace, requested = Pace(lambda: 3), asyncio.Queue[None]()
     for n in range(3 * LEARNING_ANSWERS):
-        pace.note_answer(f"tikv{n % 3}", HEALTHY_ANSWER)
+        pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
 
     async def send_request() -> None:
         requested.put_nowait(None)

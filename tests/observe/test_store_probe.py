@@ -20,7 +20,7 @@ async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
         probe = ServerProbe("tikv0", lambda: url, lambda: url, clock, reported.append, health, pace=pace)
         probe._reach.answers = True
         for _ in range(3 * LEARNING_ANSWERS):
-            pace.note_answer("tikv0", {"status": 200, "rtt_ms": 1.0})
+            pace.note_response("tikv0", {"status": 200, "rtt_ms": 1.0})
         await probe.request_status()
     said = next(o for o in reported if o.kind == "source/probes")
     assert said.data == {"ok": True, "period_s": PERIODS[Poll.PUBLISHED_PORT].calm}

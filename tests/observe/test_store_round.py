@@ -31,7 +31,7 @@ class NotedProbe:
 async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() -> None:
     beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
     urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
-    pace.note_answer("tikv7", {"error": "ReadTimeout"})
+    pace.note_response("tikv7", {"error": "ReadTimeout"})
     stores = StoreRound(
         urls, lambda n: cast(ServerProbe, NotedProbe(n, queue)), lambda: ["tikv8", "pd0"], Clock(50), pace
     )

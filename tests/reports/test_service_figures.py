@@ -5,7 +5,7 @@ from __future__ import annotations
 from console.model.listed_rows import KpiResult
 from console.reports.period_figures import measure_answers, measure_service, select_quiet_minutes
 from console.storage.fault_times import FaultTime
-from console.storage.watch_log import AnswerTime, ClientMinute
+from console.storage.watch_log import ClientMinute, ResponseTime
 
 HOUR_S = 3600.0
 
@@ -40,6 +40,10 @@ def test_minutes_with_an_injected_fault_do_not_count() -> None:
 
 def test_an_injected_fault_excuses_a_slow_pd_but_no_slow_chat() -> None:
     fault = FaultTime("i1", "latency", "lab", frozenset({"pd1"}), 200.0, 290.0)
-    answers = [AnswerTime(10, "lab", "PD", 3), AnswerTime(250, "lab", "PD", 900), AnswerTime(250, "", "chat", 2500)]
+    answers = [
+        ResponseTime(10, "lab", "PD", 3),
+        ResponseTime(250, "lab", "PD", 900),
+        ResponseTime(250, "", "chat", 2500),
+    ]
     figures = measure_answers(0.0, HOUR_S, select_quiet_minutes(answers, [fault]))
     assert [(k.value, k.result) for k in figures] == [(3, KpiResult.PASS), (2500, KpiResult.FAIL)]

@@ -12,7 +12,7 @@ from console.model.listed_rows import ServiceState, ServiceStatus
 from console.session import service_checks
 from console.session.service_checks import ServiceChecks
 from console.settings import AlertRoute, DiscordSettings, GitHubSettings, ServiceSettings, Settings
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 
 
 async def check_services(settings: Settings, home: Path, **environ: str) -> dict[str, ServiceStatus]:
@@ -30,7 +30,7 @@ async def test_nothing_is_configured_and_that_is_no_error(tmp_path: Path, monkey
 
 @pytest.mark.thorough
 async def test_what_is_named_is_asked(tmp_path: Path) -> None:
-    wants_a_name, broken = LocalHttp(baseline=LocalAnswer(401)), LocalHttp(baseline=LocalAnswer(502))
+    wants_a_name, broken = LocalHttp(baseline=LocalResponse(401)), LocalHttp(baseline=LocalResponse(502))
     with serve_http(wants_a_name) as up, serve_http(broken) as down, socket.create_server(("127.0.0.1", 0)) as post:
         mail = f"mailto://127.0.0.1:{post.getsockname()[1]}?from=a@example.org&to=b@example.org&mode=insecure"
         settings = Settings(
@@ -50,7 +50,7 @@ async def test_what_is_named_is_asked(tmp_path: Path) -> None:
 
 @pytest.mark.thorough
 async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    began, server = time.time(), LocalHttp(LocalAnswer(200), LocalAnswer(200), LocalAnswer(500))
+    began, server = time.time(), LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
     with serve_http(server) as url:
         settings = Settings(services=ServiceSettings(prometheus=url))
         first = (await check_services(settings, tmp_path))["Prometheus"].since_wall
@@ -65,7 +65,7 @@ async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest
 
 @pytest.mark.thorough
 async def test_a_pager_at_another_address_is_asked_there(tmp_path: Path) -> None:
-    with serve_http(LocalHttp(baseline=LocalAnswer(405))) as url:
+    with serve_http(LocalHttp(baseline=LocalResponse(405))) as url:
         found = await check_services(Settings(alerts=[AlertRoute("pager", f"pagerduty:key@{url}")]), tmp_path)
     assert found["PagerDuty"].standing is ServiceState.UP
     assert "127.0.0.1" in found["PagerDuty"].detail

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
-from console.sim.physics.store.raw_data import RawAnswer, RawRequest, RegionError
+from console.sim.physics.store.raw_data import RawRequest, RawResponse, RegionError
 from console.sim.physics.world import World
 
 from .worlds import advance, simulate_world
@@ -16,9 +16,9 @@ from .worlds import advance, simulate_world
 KEY, FIRST_REGION, LEADER, FOLLOWER = b"key", 1000, 1, 4  # the stores tikv0 and tikv1
 
 
-def send(world: World, store: int, value: bytes | None = None, /, **fields: Any) -> list[RawAnswer]:
+def send(world: World, store: int, value: bytes | None = None, /, **fields: Any) -> list[RawResponse]:
     """Read the key, or write this value. Returns a list that gets the answer."""
-    region, answers = world.raft.regions[FIRST_REGION], list[RawAnswer]()
+    region, answers = world.raft.regions[FIRST_REGION], list[RawResponse]()
     request = RawRequest(region.id, region.version, store, KEY, KEY + b"\0", {KEY: value} if value else None)
     world.raw.serve(store, replace(request, **fields), answers.append)
     return answers
@@ -50,7 +50,7 @@ def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_
     advance(world, 5)
     assert (answers, world.raw.committed) == ([], {})
     advance(world, 20)
-    assert answers == [RawAnswer(RegionError.STALE_COMMAND)]
+    assert answers == [RawResponse(RegionError.STALE_COMMAND)]
     assert (KEY in world.raw.committed) is is_sent_before_the_cut
 
 

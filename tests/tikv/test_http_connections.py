@@ -9,7 +9,7 @@ import pytest
 import pytest_asyncio
 
 from console.boundary import http_body
-from console.boundary.caps import PD_ANSWER
+from console.boundary.caps import PD_RESPONSE
 from console.tikv.http_connections import HttpConnections, HttpError
 from console.tikv.tls import NO_TLS
 
@@ -54,7 +54,7 @@ async def answering() -> AsyncIterator[Answering]:
 
 async def read_whole(connections: HttpConnections, url: str) -> tuple[int, bytes]:
     async with connections.stream("GET", url, deadline_s=0.3) as response:
-        return response.status_code, await http_body.read_body(response, PD_ANSWER)
+        return response.status_code, await http_body.read_body(response, PD_RESPONSE)
 
 
 async def test_credentials_of_the_address_are_sent_and_no_compression_is_asked_for(answering: Answering) -> None:

@@ -10,13 +10,13 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from console.boundary.caps import PD_ANSWER
+from console.boundary.caps import PD_RESPONSE
 from console.tikv.pd_client import PdClient, discover_members, use_fixed_members
 
 Handler = Callable[[str, str], Awaitable[bytes | None]]
 
 
-def build_http_answer(status: int, body: bytes, kind: str = "application/json") -> bytes:
+def build_http_response(status: int, body: bytes, kind: str = "application/json") -> bytes:
     return f"HTTP/1.1 {status} X\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
 
 
@@ -57,13 +57,13 @@ def answer_always(answer: bytes | None) -> Handler:
 @pytest.mark.parametrize(
     ("raw", "status", "body", "error"),
     [
-        (build_http_answer(200, b'{"count": 3}'), 200, {"count": 3}, ""),
-        (build_http_answer(200, b""), 200, None, ""),
-        (build_http_answer(200, b"The resource is updated."), 200, "The resource is updated.", ""),
-        (build_http_answer(200, b"<html>login</html>"), 200, None, "BadAnswer"),
-        (build_http_answer(200, b"[" * 200_000), 200, None, "BadAnswer"),
-        (build_http_answer(404, b'"no such store"'), 404, '"no such store"', ""),
-        (build_http_answer(500, b"redirect failed"), 500, "redirect failed", ""),
+        (build_http_response(200, b'{"count": 3}'), 200, {"count": 3}, ""),
+        (build_http_response(200, b""), 200, None, ""),
+        (build_http_response(200, b"The resource is updated."), 200, "The resource is updated.", ""),
+        (build_http_response(200, b"<html>login</html>"), 200, None, "BadAnswer"),
+        (build_http_response(200, b"[" * 200_000), 200, None, "BadAnswer"),
+        (build_http_response(404, b'"no such store"'), 404, '"no such store"', ""),
+        (build_http_response(500, b"redirect failed"), 500, "redirect failed", ""),
         (b"garbage\r\n\r\n", 0, None, "RemoteProtocolError"),
     ],
 )
@@ -90,7 +90,7 @@ async def test_silence_and_refusal_are_told_apart() -> None:
 async def test_of_a_list_of_any_length_the_count_is_had(regions: int, space: str) -> None:
     listed = b",".join([b'{"id": 1, "start_key": "00", "epoch": {"version": 1}, "peers": []}'] * regions)
     said = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
-    async with serve_handler(answer_always(build_http_answer(200, said))) as url:
+    async with serve_handler(answer_always(build_http_response(200, said))) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
         answer = await client.request_member("pd0", url, "GET", "/x", count_only=True)
         await client.close()
@@ -100,7 +100,7 @@ async def test_of_a_list_of_any_length_the_count_is_had(regions: int, space: str
 
 async def test_an_answer_without_end_is_cut_off() -> None:
     async def answer_endlessly(method: str, path: str) -> bytes:
-        return build_http_answer(200, b"[" + b"1," * (PD_ANSWER.most_bytes // 2) + b"1]")
+        return build_http_response(200, b"[" + b"1," * (PD_RESPONSE.most_bytes // 2) + b"1]")
 
     async with serve_handler(answer_endlessly) as url:
         client = PdClient(use_fixed_members({}), deadline_s=10)
@@ -121,8 +121,8 @@ async def test_the_first_that_decides_and_from_then_on_first() -> None:
         return handle
 
     async with (
-        serve_handler(build_handler("pd0", build_http_answer(503, b"no leader"))) as one,
-        serve_handler(build_handler("pd1", build_http_answer(200, b"[]"))) as two,
+        serve_handler(build_handler("pd0", build_http_response(503, b"no leader"))) as one,
+        serve_handler(build_handler("pd1", build_http_response(200, b"[]"))) as two,
     ):
         client = PdClient(use_fixed_members({"pd0": one, "pd1": two}))
         assert (await client.request_any("GET", "/stores")).member == "pd1"
@@ -132,7 +132,7 @@ async def test_the_first_that_decides_and_from_then_on_first() -> None:
 
 
 async def test_a_mistake_of_the_question_is_not_asked_of_everybody() -> None:
-    async with serve_handler(answer_always(build_http_answer(404, b"no such store"))) as url:
+    async with serve_handler(answer_always(build_http_response(404, b"no such store"))) as url:
         client = PdClient(use_fixed_members({"pd0": url, "pd1": "http://127.0.0.1:9"}))
         answer = await client.request_any("GET", "/store/9")
         await client.close()
@@ -148,7 +148,7 @@ async def test_nobody_to_ask() -> None:
 async def test_no_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:9")
-    async with serve_handler(answer_always(build_http_answer(200, b"[]"))) as url:
+    async with serve_handler(answer_always(build_http_response(200, b"[]"))) as url:
         client = PdClient(use_fixed_members({"pd0": url}))
         assert (await client.request_any("GET", "/stores")).ok
         await client.close()
@@ -158,8 +158,8 @@ async def test_members_are_found_by_the_id_they_answer_with() -> None:
     async def answer_as_member(method: str, path: str) -> bytes:
         if path.endswith("/members"):
             rows = [{"member_id": 7, "name": "pd-a"}, {"member_id": 8, "name": "pd-b"}]
-            return build_http_answer(200, json.dumps({"members": rows}).encode())
-        return build_http_answer(200, b'{"header": {"member_id": "8"}}')
+            return build_http_response(200, json.dumps({"members": rows}).encode())
+        return build_http_response(200, b'{"header": {"member_id": "8"}}')
 
     async with serve_handler(answer_as_member) as url:
         client = PdClient(use_fixed_members({}))
@@ -170,7 +170,7 @@ async def test_members_are_found_by_the_id_they_answer_with() -> None:
 @pytest.mark.parametrize("is_in_reach", [True, False])
 async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in_reach: bool) -> None:
     async def answer_ping(method: str, path: str) -> bytes:
-        return build_http_answer(200, b"")
+        return build_http_response(200, b"")
 
     async with serve_handler(answer_ping) as member_url:
         own_url = member_url if is_in_reach else "http://127.0.0.1:9"
@@ -178,7 +178,7 @@ async def test_a_proxy_is_no_member_and_a_silent_url_takes_no_members_name(is_in
         members = json.dumps({"members": rows, "leader": rows[1]}).encode()
 
         async def pass_on_pd_only(method: str, path: str) -> bytes:
-            return build_http_answer(200, members) if path.startswith("/pd/") else build_http_answer(404, b"no")
+            return build_http_response(200, members) if path.startswith("/pd/") else build_http_response(404, b"no")
 
         async with serve_handler(pass_on_pd_only) as proxy:
             client = PdClient(use_fixed_members({}))
@@ -196,7 +196,7 @@ async def test_a_late_list_is_asked_for_again_and_a_dead_member_is_known_as_loca
         if len(asked) == 1:
             await asyncio.Event().wait()
         rows = [{"member_id": 7, "name": "pd-a", "client_urls": ["http://127.0.0.1:9"]}, {"member_id": 8, "name": "b"}]
-        return build_http_answer(200, json.dumps({"members": rows, "header": {"member_id": "8"}}).encode())
+        return build_http_response(200, json.dumps({"members": rows, "header": {"member_id": "8"}}).encode())
 
     async with serve_handler(answer_late_once) as url:
         client = PdClient(use_fixed_members({}), deadline_s=1.0)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.tikv.pd_answers import AnswerError
+from console.tikv.pd_responses import ResponseError
 from console.tikv.placement_rules import parse_placement
 
 LABELS = {"a1": {"zone": "a"}, "a2": {"zone": "a"}, "b1": {"zone": "b"}, "b2": {"zone": "b"}, "c1": {"zone": "c"}}
@@ -47,5 +47,5 @@ def test_stores_hold_only_the_voters_that_their_labels_admit() -> None:
 
 @pytest.mark.parametrize("rules", [None, [], "text", [{"id": "x"}], [build_rule("a", 3, "observer")]])
 def test_rules_that_are_not_understood_are_refused(rules: object) -> None:
-    with pytest.raises(AnswerError):
+    with pytest.raises(ResponseError):
         parse_placement(rules, None, LABELS)

@@ -139,7 +139,7 @@ class ReplicaChecker(Checker):
         return None
 
     async def _read_checksums(self, start: bytes, end: bytes) -> dict[str, Checksum] | None:
-        """Ask all voters at the same moment; None unless all answer, and one region holds the whole range."""
+        """Ask all voters at the same moment; None unless all response, and one region holds the whole range."""
         client = self._clients.raw
         region = await client.read_region(start or b"\0")  # PD's API has no address for the empty key.
         if region is None or not _covers(region, end):

@@ -13,7 +13,7 @@ from console.model.finite_number import parse_whole
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import pluralize
-from console.tikv.pd_answers import AnswerError, reduce_count
+from console.tikv.pd_responses import ResponseError, reduce_count
 from console.tikv.timestamp_client import convert_to_wall
 
 from .checker import Checker, OracleClients
@@ -123,8 +123,8 @@ class SettlingChecker(Checker):
             raise PlatformError("PD does not list its stores")
         if any(row["engine"] for row in stores):
             counts["learner-peer"] = await self._count_learners({row["id"] for row in stores if not row["engine"]})
-        answer = await self._lab.pd.request_any("GET", "/min-resolved-ts")
-        resolved_ts = read_mapping(answer.body).get("min_resolved_ts")
+        response = await self._lab.pd.request_any("GET", "/min-resolved-ts")
+        resolved_ts = read_mapping(response.body).get("min_resolved_ts")
         return ClusterSnapshot(counts, leaders, resolved_ts if isinstance(resolved_ts, int) else 0)
 
     async def _count_learners(self, stores: set[int]) -> int:
@@ -141,8 +141,8 @@ class SettlingChecker(Checker):
         )
 
     async def _count_regions(self, check: str) -> int:
-        answer = await self._lab.pd.request_any("GET", f"/regions/check/{check}", count_only=True)
+        response = await self._lab.pd.request_any("GET", f"/regions/check/{check}", count_only=True)
         try:
-            return reduce_count(answer.body)
-        except AnswerError as error:
-            raise PlatformError(f"PD does not count its regions of the kind {check} ({answer.failure})") from error
+            return reduce_count(response.body)
+        except ResponseError as error:
+            raise PlatformError(f"PD does not count its regions of the kind {check} ({response.failure})") from error

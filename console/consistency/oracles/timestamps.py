@@ -31,7 +31,7 @@ class _Answer(NamedTuple):
 
 
 class TimestampChecker(Checker):
-    """Asks all members for timestamps at the same time, and holds each answer against the earlier ones."""
+    """Asks all members for timestamps at the same time, and holds each response against the earlier ones."""
 
     oracle = Oracle.TIMESTAMPS
 
@@ -66,16 +66,16 @@ class TimestampChecker(Checker):
                 self._add_answer(_Answer(timestamp, member), earlier_timestamp)
                 await asyncio.sleep(PERIOD_S)
 
-    def _add_answer(self, answer: _Answer, earlier: _Answer) -> None:
+    def _add_answer(self, response: _Answer, earlier: _Answer) -> None:
         self._answer_count += 1
-        self._answering.add(answer.member)
-        self._highest = max(self._highest, answer)
-        if answer.timestamp > earlier.timestamp:
+        self._answering.add(response.member)
+        self._highest = max(self._highest, response)
+        if response.timestamp > earlier.timestamp:
             return
         self._violation_count += 1
-        back_s = convert_to_wall(earlier.timestamp) - convert_to_wall(answer.timestamp)
+        back_s = convert_to_wall(earlier.timestamp) - convert_to_wall(response.timestamp)
         self._first_violation = self._first_violation or (
-            f"{answer.member} gave the timestamp {answer.timestamp} after {earlier.member} had given "
+            f"{response.member} gave the timestamp {response.timestamp} after {earlier.member} had given "
             f"{earlier.timestamp}, which is {back_s:.3f} s later"
         )
 

@@ -21,7 +21,7 @@ from console.own_load.config import LoadConfig
 from console.own_load.process import OwnLoadProcess
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
-from console.sim.physics.store.raw_data import RawAnswer
+from console.sim.physics.store.raw_data import RawResponse
 from console.sim.physics.store.store import StoreNode
 from console.sim.wire.listener import PortState
 from console.sim.wire.reachability import find_port_state
@@ -60,7 +60,7 @@ class WorldRawClient(RawClient):
 
     async def _exchange(self, channel: Any, method: str, request: Any) -> Any:
         world = self._lab.world
-        answers = list[RawAnswer]()
+        answers = list[RawResponse]()
         path = world.fabric.find_path(None, channel.container, STORE_PORT)
         one_way_s = (ROUND_TRIP_S + draw_wire_delay(path, world.kernel.chance("raw wire"))) / 2
         await asyncio.sleep(one_way_s)

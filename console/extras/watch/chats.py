@@ -24,7 +24,7 @@ from console.settings import Settings
 from console.storage import StorageError
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
-from console.storage.watch_log import CHAT_SERVICE, AnswerTime, record_answer_time
+from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_time
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
 from .chat.discord import Discord
@@ -119,7 +119,7 @@ def build_chat_context(
 
     async def store_answer_time(seconds: float) -> None:
         if (db := session.resources.db) is not None:
-            answer = AnswerTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
+            answer = ResponseTime(time.time(), "", CHAT_SERVICE, seconds * 1000)
             try:
                 await record_answer_time(db, session.resources.mode.value, answer)
             except StorageError as error:

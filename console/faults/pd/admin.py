@@ -39,18 +39,20 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     A request that changes something raises ClusterReplacedError in another cluster than the expected one.
     """
     if method == "GET":
-        answer = await lab.pd.request_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+        response = await lab.pd.request_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     else:
-        answer = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
-    if answer.ok:
-        return answer.body
-    is_unreachable = answer.status in (0, PROXY_UNREACHABLE) or any(name in answer.text for name in _LEADERLESS_ERRORS)
-    raise PlatformError(f"PD: {method} {path}: {answer.failure}", answer.status or None, retryable=is_unreachable)
+        response = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+    if response.ok:
+        return response.body
+    is_unreachable = response.status in (0, PROXY_UNREACHABLE) or any(
+        name in response.text for name in _LEADERLESS_ERRORS
+    )
+    raise PlatformError(f"PD: {method} {path}: {response.failure}", response.status or None, retryable=is_unreachable)
 
 
 async def find_leader(lab: Lab) -> str:
     """Return the name of PD's leader. Raises PlatformError."""
-    answer = await ask(lab, "GET", "/leader")
-    if not isinstance(answer, dict) or not answer.get("name"):
+    response = await ask(lab, "GET", "/leader")
+    if not isinstance(response, dict) or not response.get("name"):
         raise PlatformError("PD has no leader at present")
-    return str(answer["name"])
+    return str(response["name"])

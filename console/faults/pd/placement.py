@@ -26,7 +26,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_PORT
-from console.tikv.pd_answers import reduce_rules
+from console.tikv.pd_responses import reduce_rules
 
 from . import admin as pd_admin
 from .control import StoreUndo
@@ -161,8 +161,8 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         return [Check(is_restored, f"store {undo['store']} ({undo['service']}): {state}", final=is_restored)]
 
     async def _read_label(self, lab: Lab, undo: LabelUndo) -> str | None:
-        answer = await pd_admin.ask(lab, "GET", f"/store/{undo['store']}")
-        store = answer.get("store") if isinstance(answer, dict) else None
+        response = await pd_admin.ask(lab, "GET", f"/store/{undo['store']}")
+        store = response.get("store") if isinstance(response, dict) else None
         labels = store.get("labels") if isinstance(store, dict) else None
         matching_labels = [
             label for label in labels or () if isinstance(label, dict) and label.get("key") == undo["label"]
@@ -175,8 +175,8 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
 async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
     """Return PD's placement rules, of one group or all of them. Raises PlatformError."""
-    answer = await pd_admin.ask(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
-    return [rule for rule in answer if isinstance(rule, dict)] if isinstance(answer, list) else []
+    response = await pd_admin.ask(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
+    return [rule for rule in response if isinstance(rule, dict)] if isinstance(response, list) else []
 
 
 def _list_constrained_labels(asked: Iterable[Mapping[str, Any]]) -> set[str]:

@@ -21,7 +21,7 @@ from console.model.component import Role
 from console.model.finite_number import parse_whole
 from console.model.health_problems import SLOW_SCORE, may_be_held
 from console.model.platform import PlatformError
-from console.tikv.pd_answers import reduce_slow_stores
+from console.tikv.pd_responses import reduce_slow_stores
 
 from . import admin as pd_admin
 

@@ -10,7 +10,7 @@ from console.model.finite_number import parse_whole
 from console.model.scratch import ScratchSpec
 from console.model.text import clean_line
 from console.tikv.pd_client import PdClient
-from console.tikv.region_answers import is_learner
+from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
 
 REGIONS_PER_STORE = 2
@@ -59,11 +59,11 @@ def _encode_key(key: bytes) -> bytes:
 
 
 async def _list_stores(pd: PdClient) -> list[int] | None:
-    answer = await pd.request_any("GET", "/stores")
-    if not answer.ok:
+    response = await pd.request_any("GET", "/stores")
+    if not response.ok:
         return None
     stores = [
-        read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(answer.body).get("stores"))
+        read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(response.body).get("stores"))
     ]
     return [parse_whole(store.get("id")) or 0 for store in stores if store.get("state_name") == "Up"]
 
@@ -107,12 +107,12 @@ async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[s
     server_by_key: dict[str, str] = {}
     for server, url in config_urls.items():
         chosen_settings = spec.list_chosen(server)
-        answer = (
+        response = (
             await pd.request_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen_settings else None
         )
-        if answer is not None and answer.ok:
+        if response is not None and response.ok:
             for key in chosen_settings:
-                if key not in _RENAMED_KEYS and not _has_key(answer.body, key):
+                if key not in _RENAMED_KEYS and not _has_key(response.body, key):
                     server_by_key.setdefault(key, server)
     return [f"{server}:{key}" for key, server in server_by_key.items()]
 

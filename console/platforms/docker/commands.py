@@ -122,7 +122,7 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
 
 
 async def _request_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
-    """Return the engine's answer. Raises CommandError with one line; Compose reports a missing engine in twenty."""
+    """Return the engine's response. Raises CommandError with one line; Compose reports a missing engine in twenty."""
 
     try:
         endpoint = find_endpoint()

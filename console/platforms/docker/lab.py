@@ -166,16 +166,16 @@ class DockerLab(Lab):
 
     async def list_machines(self) -> list[Machine]:
         engines = self.compose.engines.values()
-        answers = await asyncio.gather(*(e.read_info() for e in engines), return_exceptions=True)
+        responses = await asyncio.gather(*(e.read_info() for e in engines), return_exceptions=True)
         machines = []
-        for engine, info in zip(engines, answers, strict=True):
+        for engine, info in zip(engines, responses, strict=True):
             if isinstance(info, dict):
                 name = engine.where.host or str(info.get("Name") or engine.where.url)
                 machines.append(Machine(name, _parse_time(str(info.get("SystemTime", "")))))
             elif not isinstance(info, EngineError):
                 raise info
         if not machines:
-            raise next(a for a in answers if isinstance(a, EngineError))
+            raise next(a for a in responses if isinstance(a, EngineError))
         return machines
 
     async def take_snapshot(self) -> dict[str, Any]:

@@ -104,19 +104,19 @@ class DockerPlatform(Platform[DockerLab]):
 
 
 async def _request_hosts(lab: DockerLab, ask: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
-    """Return the answers of all hosts.
+    """Return the responses of all hosts.
 
     One that does not answer is reported among them; raises EngineError if none does.
     """
-    answers = await asyncio.gather(*(ask(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
+    responses = await asyncio.gather(*(ask(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
     swept: Sweep = []
-    for host, answer in zip(lab.hosts, answers, strict=True):
-        if isinstance(answer, BaseException):
-            if not isinstance(answer, EngineError) or len(answers) == 1:
-                raise answer
-            swept.append((Orphan("unseen", "", f"the host {host}", unchecked_reason=str(answer)), str(answer)))
+    for host, response in zip(lab.hosts, responses, strict=True):
+        if isinstance(response, BaseException):
+            if not isinstance(response, EngineError) or len(responses) == 1:
+                raise response
+            swept.append((Orphan("unseen", "", f"the host {host}", unchecked_reason=str(response)), str(response)))
         else:
-            swept += answer
-    if all(isinstance(a, EngineError) for a in answers):
-        raise next(a for a in answers if isinstance(a, EngineError))
+            swept += response
+    if all(isinstance(a, EngineError) for a in responses):
+        raise next(a for a in responses if isinstance(a, EngineError))
     return swept

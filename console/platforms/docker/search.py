@@ -55,10 +55,10 @@ def find_engines(address: str, settings: Settings) -> tuple[EngineEndpoint, ...]
 
 async def _are_simulated(engines: Sequence[Engine]) -> bool:
     versions = await asyncio.gather(*(e.read_version() for e in engines), return_exceptions=True)
-    answers = [v for v in versions if not isinstance(v, BaseException)]
-    if not answers and isinstance(versions[0], BaseException):
+    responses = [v for v in versions if not isinstance(v, BaseException)]
+    if not responses and isinstance(versions[0], BaseException):
         raise versions[0]
-    return all(SIMULATED_ENGINE in str(answer.get("Platform")) for answer in answers)
+    return all(SIMULATED_ENGINE in str(response.get("Platform")) for response in responses)
 
 
 async def _narrow_to_cluster(lab: DockerLab, wanted: LabSelector) -> DockerLab:
@@ -92,13 +92,15 @@ async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout
 
     is_allowed_by_project: dict[str, bool] = {}
     failures: list[OpenError] = []
-    for answer in await asyncio.gather(*map(ask, engines), return_exceptions=True):
-        if isinstance(answer, OpenError):
-            failures.append(answer)
-        elif isinstance(answer, BaseException):
-            raise answer
+    for response in await asyncio.gather(*map(ask, engines), return_exceptions=True):
+        if isinstance(response, OpenError):
+            failures.append(response)
+        elif isinstance(response, BaseException):
+            raise response
         else:
-            is_allowed_by_project |= {name: ok or is_allowed_by_project.get(name, False) for name, ok in answer.items()}
+            is_allowed_by_project |= {
+                name: ok or is_allowed_by_project.get(name, False) for name, ok in response.items()
+            }
     if len(failures) == len(engines):
         raise OpenError("; ".join(map(str, failures)))
     return is_allowed_by_project

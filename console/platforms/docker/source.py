@@ -154,8 +154,8 @@ class _EngineWatch:
     async def _list_instances(self, changed: bool) -> None:
         listed_containers = await list_project_containers(self._engine, self._project.name, self._project.mapping)
         if changed or not self._is_unchanged(listed_containers):
-            answers = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
-            self._containers = [b for b in answers if b is not None]
+            responses = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
+            self._containers = [b for b in responses if b is not None]
             self._inspected = self._clock.now()
         self._source.publish(self._host, self._containers, self._health.report_ok)
 

@@ -109,8 +109,8 @@ async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]
             "kind": "SelfSubjectAccessReview",
             "spec": {"resourceAttributes": {**attributes, "namespace": lab.pods.namespace}},
         }
-        answer = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
-        return read_mapping(answer.get("status")).get("allowed") is True
+        response = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
+        return read_mapping(response.get("status")).get("allowed") is True
 
     return list(await asyncio.gather(*(ask(r) for r in permissions)))
 

@@ -45,7 +45,7 @@ class KubePods:
         self._labels_by_node: dict[str, Mapping[str, Any]] = {}
         self._may_list_nodes = True
         self.watched: list[InstanceFacts] = []  # the cluster's pods, as long as a watch keeps them up to date
-        self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last answer of `list_pods`
+        self.last_list: tuple[list[Mapping[str, Any]], str] | None = None  # the last response of `list_pods`
         self.bridge = PortBridge(api)
         self._pods: dict[str, Mapping[str, Any]] = {}  # by uid, as listed last
         self._facts: dict[tuple[str, ...], InstanceFacts] = {}  # of these, by `_get_key`
@@ -70,33 +70,33 @@ class KubePods:
         Without the right to do so nothing may be injected. Raises PlatformError if the API server does not answer.
         """
         try:
-            answer = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
+            response = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
         except PlatformError as error:
             if error.retryable:
                 raise
-            answer = {}
-        labels = read_mapping(read_mapping(answer.get("metadata")).get("labels"))
+            response = {}
+        labels = read_mapping(read_mapping(response.get("metadata")).get("labels"))
         self.permissions = {n: str(labels.get(to_kube_label(n), "")) for n in (ALLOW_LABEL, ENVIRONMENT_LABEL)}
 
     async def read_node_labels(self, node: str) -> Mapping[str, Any]:
         """Return the labels of a node; none without the right to list nodes. They are read once."""
         if node and node not in self._labels_by_node and self._may_list_nodes:
             try:
-                answer = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
+                response = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
             except PlatformError as error:
                 if error.retryable:
                     return {}
                 self._may_list_nodes = False
-                answer = {}
-            nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(answer.get("items"))]
+                response = {}
+            nodes = [read_mapping(read_mapping(n).get("metadata")) for n in read_list(response.get("items"))]
             self._labels_by_node |= {node: {}} | {str(n.get("name")): read_mapping(n.get("labels")) for n in nodes}
         return self._labels_by_node.get(node, {})
 
     async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
         """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
-        answer = read_mapping(await self.api.ask("GET", self.path, deadline_s=30.0))
-        pods = [read_mapping(p) for p in read_list(answer.get("items"))]
-        self.last_list = pods, str(read_mapping(answer.get("metadata")).get("resourceVersion", ""))
+        response = read_mapping(await self.api.ask("GET", self.path, deadline_s=30.0))
+        pods = [read_mapping(p) for p in read_list(response.get("items"))]
+        self.last_list = pods, str(read_mapping(response.get("metadata")).get("resourceVersion", ""))
         return self.last_list
 
     async def adopt(self, pods: Iterable[Mapping[str, Any]]) -> list[InstanceFacts]:
@@ -208,11 +208,11 @@ class KubePods:
         query = {"container": get_container_name(pod), "tailLines": str(lines), "follow": str(follow).lower()}
         if previous:
             query["previous"] = "true"
-        async with self.api.open("GET", f"{self.path}/{name}/log", parameters=query) as answer:
-            if answer.status != 200:
-                raise PlatformError(f"the log of {name} cannot be read: HTTP {answer.status}", answer.status)
+        async with self.api.open("GET", f"{self.path}/{name}/log", parameters=query) as response:
+            if response.status != 200:
+                raise PlatformError(f"the log of {name} cannot be read: HTTP {response.status}", response.status)
             partial_line = b""
-            async for piece in answer.content.iter_any():
+            async for piece in response.content.iter_any():
                 *whole, partial_line = (partial_line + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")

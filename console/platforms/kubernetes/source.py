@@ -112,17 +112,17 @@ class PodSource:
         return version
 
     async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
-        async with self._pods.api.open("GET", self._pods.path, parameters=asked) as answer:
-            if answer.status == GONE_STATUS:
+        async with self._pods.api.open("GET", self._pods.path, parameters=asked) as response:
+            if response.status == GONE_STATUS:
                 raise OutdatedError
-            if answer.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
-                await wait_as_asked(answer)
+            if response.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
+                await wait_as_asked(response)
                 return
-            if answer.status != 200:
-                reason = read_status_message(await answer.content.read(4096)) or f"HTTP {answer.status}"
-                raise PlatformError(f"the pods cannot be watched: {reason}", answer.status)
+            if response.status != 200:
+                reason = read_status_message(await response.content.read(4096)) or f"HTTP {response.status}"
+                raise PlatformError(f"the pods cannot be watched: {reason}", response.status)
             partial_line = b""
-            async for piece in answer.content.iter_any():
+            async for piece in response.content.iter_any():
                 *lines, partial_line = (partial_line + piece).split(b"\n")
                 caps.KUBE_OBJECT.check_size(len(partial_line))
                 for line in lines:

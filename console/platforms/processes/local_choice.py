@@ -17,7 +17,7 @@ from console.tikv.tls import TlsAccess
 from .discovery import LocalServer, find_servers
 from .lab import get_cluster_folder
 from .local import LocalLab
-from .membership import ClusterIdAnswer, request_cluster_id, wait_for_cluster_ids
+from .membership import ClusterIdResponse, request_cluster_id, wait_for_cluster_ids
 from .ports import locate_instance
 from .roster import read_roster
 from .scratch_lab import ScratchLab, find_scratch_name
@@ -70,19 +70,21 @@ async def _place_servers(
     placed_instances = [stored[server.process] for server in found if server.process in stored]
     new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
     located_instances = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
-    answers = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
-    placed_instances += _pair_answers(new, answers)
-    silent = [server for server, answer in zip(new, answers, strict=True) if not answer.cluster_id]
+    responses = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
+    placed_instances += _pair_answers(new, responses)
+    silent = [server for server, response in zip(new, responses, strict=True) if not response.cluster_id]
     if not silent or _choose_clusters(_map_tags(placed_instances), tag):
         return placed_instances, []
     # Only a member that has not answered can be of the wanted cluster, so it is worth the wait.
-    answers = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
-    return placed_instances + _pair_answers(silent, answers), [answer.failure for answer in answers if answer.failure]
+    responses = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
+    return placed_instances + _pair_answers(silent, responses), [
+        response.failure for response in responses if response.failure
+    ]
 
 
-def _pair_answers(members: Sequence[LocalServer], answers: Sequence[ClusterIdAnswer]) -> list[_PlacedServer]:
-    pairs = zip(members, answers, strict=True)
-    return [_PlacedServer(answer.cluster_id, member) for member, answer in pairs if answer.cluster_id]
+def _pair_answers(members: Sequence[LocalServer], responses: Sequence[ClusterIdResponse]) -> list[_PlacedServer]:
+    pairs = zip(members, responses, strict=True)
+    return [_PlacedServer(response.cluster_id, member) for member, response in pairs if response.cluster_id]
 
 
 def _map_tags(placed: Sequence[_PlacedServer]) -> dict[str, str]:

@@ -50,7 +50,7 @@ size=$(($(wc -c <{file}))); offset={offset:d}; [ $size -ge $offset ] || offset=0
 [ $((size - offset)) -le {most:d} ] || offset=$((size - {most:d}))
 echo $size; date -r {file} +%s.%N; [ {most:d} = 0 ] || tail -c +$((offset + 1)) {file} | head -c {most:d}"""
 _PRINT_PAGE = "tail -c +{first:d} {file} | head -c {most:d}"
-PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # the answer of a host has a limit
+PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # the response of a host has a limit
 
 FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 

@@ -14,8 +14,8 @@ from console.model.component import Role
 from console.model.health_problems import TOMBSTONE_STATE
 from console.model.text import clean_line
 from console.tikv.address import PD_API
-from console.tikv.pd_answers import AnswerError, build_sql_servers_query, reduce_sql_servers
-from console.tikv.pd_client import PdAnswer, PdClient, read_cluster_id
+from console.tikv.pd_client import PdClient, PdResponse, read_cluster_id
+from console.tikv.pd_responses import ResponseError, build_sql_servers_query, reduce_sql_servers
 from console.tikv.tls import SPEAKS_TLS
 
 from .discovery import ServerSpec, complete_address
@@ -26,8 +26,8 @@ DEPARTURE_PERIOD_S = 5.0  # between two questions whether a server has left the 
 _NUMBERED_MEMBER_PATTERN = re.compile(r"pd[-_]?(\d{1,9})", re.ASCII | re.IGNORECASE)
 
 
-class ClusterIdAnswer(NamedTuple):
-    """A member's answer to the question for its cluster id."""
+class ClusterIdResponse(NamedTuple):
+    """A member's response to the question for its cluster id."""
 
     cluster_id: str  # empty if it has told none
     failure: str = ""  # the cause of that, with the remedy
@@ -41,55 +41,55 @@ class Membership(NamedTuple):
     departed: frozenset[str] = frozenset()  # they were taken out of it
 
 
-async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdAnswer:
+async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdResponse:
     url = f"{pd.tls.scheme}://{member.status}"
     pd.tls.add_names(url, member.addresses)
     return await pd.request_member(member.name, url, "GET" if post is None else "POST", path, post)
 
 
-async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdAnswer:
+async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdResponse:
     """Ask one member for the id of its cluster."""
-    answer = await _ask(pd, member, f"{PD_API}/members")
-    cluster_id = read_cluster_id(answer.body)
+    response = await _ask(pd, member, f"{PD_API}/members")
+    cluster_id = read_cluster_id(response.body)
     if cluster_id.isascii() and cluster_id.isdecimal():  # it becomes the name of a file
-        return ClusterIdAnswer(cluster_id)
-    cause, may_pass = _explain_failure(answer)
-    return ClusterIdAnswer("", clean_line(f"PD at {member.status} {cause}", 400), may_pass)
+        return ClusterIdResponse(cluster_id)
+    cause, may_pass = _explain_failure(response)
+    return ClusterIdResponse("", clean_line(f"PD at {member.status} {cause}", 400), may_pass)
 
 
-def _explain_failure(answer: PdAnswer) -> tuple[str, bool]:
-    """Return the cause of an answer without an id, and whether it may pass by itself."""
-    if answer.status >= 500:
-        return f"answers {answer.status} ({answer.text[:150]}); it may be starting, or have no leader", True
-    if answer.status >= 300:
-        return f"refuses the question with {answer.status} ({answer.text[:150]})", False
-    if answer.status:
+def _explain_failure(response: PdResponse) -> tuple[str, bool]:
+    """Return the cause of a response without an id, and whether it may pass by itself."""
+    if response.status >= 500:
+        return f"answers {response.status} ({response.text[:150]}); it may be starting, or have no leader", True
+    if response.status >= 300:
+        return f"refuses the question with {response.status} ({response.text[:150]})", False
+    if response.status:
         return "answers without a cluster id; it may be starting", True
-    if answer.error == SPEAKS_TLS or re.search("(?i)tls|ssl|certificate", f"{answer.error} {answer.message}"):
-        return f"does not accept the connection ({answer.message}); see [tls] in the settings", False
-    if "Timeout" in answer.error:
+    if response.error == SPEAKS_TLS or re.search("(?i)tls|ssl|certificate", f"{response.error} {response.message}"):
+        return f"does not accept the connection ({response.message}); see [tls] in the settings", False
+    if "Timeout" in response.error:
         return "does not answer in time; it may be starting, frozen or busy, or a firewall closes its port", True
-    return f"cannot be reached ({answer.message or answer.error}); it may be starting, or listen elsewhere", True
+    return f"cannot be reached ({response.message or response.error}); it may be starting, or listen elsewhere", True
 
 
-async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdAnswer]:
-    """Return the answer of each member. While none tells an id for a cause that may pass, all are asked again."""
+async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> list[ClusterIdResponse]:
+    """Return the response of each member. While none tells an id for a cause that may pass, all are asked again."""
     deadline = time.monotonic() + ID_TIMEOUT_S
     while True:
-        answers = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
-        is_settled = any(a.cluster_id for a in answers) or not any(a.may_pass for a in answers)
+        responses = await asyncio.gather(*(request_cluster_id(pd, member) for member in members))
+        is_settled = any(a.cluster_id for a in responses) or not any(a.may_pass for a in responses)
         if is_settled or time.monotonic() > deadline:
-            return answers
+            return responses
         await asyncio.sleep(ID_RETRY_S)
 
 
 async def _ask_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
-    """Return the first good answer of the members; None if there is none. A frozen member delays no other."""
+    """Return the first good response of the members; None if there is none. A frozen member delays no other."""
     tasks = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
     try:
-        for next_answer in asyncio.as_completed(tasks):
-            if (answer := await next_answer).ok:
-                return answer.body
+        for next_response in asyncio.as_completed(tasks):
+            if (response := await next_response).ok:
+                return response.body
         return None
     finally:
         for task in tasks:
@@ -140,7 +140,7 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set
     body = await _ask_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
         return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
-    except (AnswerError, ValueError):
+    except (ResponseError, ValueError):
         return set()
 
 

@@ -116,8 +116,8 @@ def _find_bound(address: str, sockets: Iterable[tuple[str, int]]) -> str:
 
 async def find_open(addresses: Sequence[str]) -> str:
     """Return the first of some addresses that accepts a connection from this machine; empty if none does."""
-    answers = await asyncio.gather(*map(_is_open, addresses))
-    return next((address for address, is_open in zip(addresses, answers, strict=True) if is_open), "")
+    responses = await asyncio.gather(*map(_is_open, addresses))
+    return next((address for address, is_open in zip(addresses, responses, strict=True) if is_open), "")
 
 
 async def _is_open(address: str) -> bool:

@@ -160,10 +160,10 @@ class ExitStatus:
         if self._pidfd is None:
             return None
         try:
-            answer = fcntl.ioctl(self._pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0))
+            response = fcntl.ioctl(self._pidfd, _PIDFD_GET_INFO, _PIDFD_INFO.pack(_PIDFD_INFO_EXIT, 0))
         except OSError:
             return None
-        mask, status = _PIDFD_INFO.unpack(answer)
+        mask, status = _PIDFD_INFO.unpack(response)
         return int(status) if mask & _PIDFD_INFO_EXIT else None
 
     def close(self) -> None:

@@ -131,7 +131,7 @@ async def communicate(command: list[str], script: str) -> tuple[int, str, str]:
 async def _read_capped(stream: asyncio.StreamReader | None) -> str:
     assert stream is not None
     try:
-        await stream.readexactly(caps.HOST_ANSWER.most_bytes)
+        await stream.readexactly(caps.HOST_RESPONSE.most_bytes)
     except asyncio.IncompleteReadError as ended:
         return ended.partial.decode(errors="replace")
-    raise OSError(f"its answer has more than {caps.HOST_ANSWER.size_text}")
+    raise OSError(f"its answer has more than {caps.HOST_RESPONSE.size_text}")

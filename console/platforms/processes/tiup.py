@@ -90,18 +90,18 @@ class TiupLab(lab.ProcessLab):
     async def _list_hosts(self, *, needs_all: bool) -> list[InstanceFacts]:
         await self.inventory.reload_if_changed()
         hosts = self.hosts
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(self.ask_host(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
         )
         listed_instances: list[InstanceFacts] = []
         failures: dict[str, PlatformError] = {}
-        for host, answer in zip(hosts, answers, strict=True):
-            if isinstance(answer, PlatformError):
-                failures[host] = answer
-            elif isinstance(answer, BaseException):
-                raise answer
+        for host, response in zip(hosts, responses, strict=True):
+            if isinstance(response, PlatformError):
+                failures[host] = response
+            elif isinstance(response, BaseException):
+                raise response
             else:
-                listed_instances += (unit.facts for unit in answer)
+                listed_instances += (unit.facts for unit in response)
         if listed_instances:
             await self.inventory.follow_departures(self.pd)
         errors = [error for host, error in failures.items() if host in self.hosts]
@@ -119,8 +119,8 @@ class TiupLab(lab.ProcessLab):
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
         if container not in self.inventory.deployment.servers:
             return None
-        answers = await self.ask_host(self.get_instance(container).host, PATIENT_DEADLINE_S)
-        return next((unit.facts for unit in answers if unit.facts.id == container), None)
+        responses = await self.ask_host(self.get_instance(container).host, PATIENT_DEADLINE_S)
+        return next((unit.facts for unit in responses if unit.facts.id == container), None)
 
     async def _confirm_cluster_id(self, listed: Iterable[InstanceFacts]) -> None:
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
@@ -139,8 +139,8 @@ class TiupLab(lab.ProcessLab):
         if members and not self.cluster_id:
             self._take_cluster_id(await membership.wait_for_cluster_ids(self.pd, members))
 
-    def _take_cluster_id(self, answers: Sequence[membership.ClusterIdAnswer]) -> None:
-        best = next((answer for answer in answers if answer.cluster_id), answers[0])
+    def _take_cluster_id(self, responses: Sequence[membership.ClusterIdResponse]) -> None:
+        best = next((response for response in responses if response.cluster_id), responses[0])
         self.cluster_id = best.cluster_id
         self.id_failure = best.failure
 
@@ -157,12 +157,12 @@ class TiupLab(lab.ProcessLab):
             self._clock_leads[host] = float(of_host.get("clock", "")) - time.time()
         shown_by_id = dict(zip(unit_by_id, of_units, strict=True))
         await self.inventory.note_units({key: units.read_pid(shown) != 0 for key, shown in shown_by_id.items()})
-        answers = []
+        responses = []
         for server_id, shown in shown_by_id.items():
             if server_id in self.inventory.deployment.servers:  # the file may have changed meanwhile
                 facts = self.build_facts(self.get_instance(server_id))
-                answers.append(ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], shown), of_host | shown))
-        return answers
+                responses.append(ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], shown), of_host | shown))
+        return responses
 
     async def read_clock_lead(self, host: str) -> float:
         return self._clock_leads.get(host, 0.0)
@@ -223,7 +223,7 @@ class _HostWatch:
         self._sink = sink
         self._publisher = ListPublisher(PLATFORM, sink, ANSWER_DEADLINE_S)
         self._known: dict[str, InstanceFacts] = {}  # by id, as last shown
-        self._awaited = set(tiup.hosts)  # the first list has the first answer, or the silence, of every host
+        self._awaited = set(tiup.hosts)  # the first list has the first response, or the silence, of every host
         self._polled: set[str] = set()
         self._tasks = Tasks()
 
@@ -252,13 +252,13 @@ class _HostWatch:
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
         while True:
             try:
-                answers = await self._lab.ask_host(host, ANSWER_DEADLINE_S)
+                responses = await self._lab.ask_host(host, ANSWER_DEADLINE_S)
             except PlatformError:
                 await self._publish(host, self._list_unobservable(host))
                 raise
             health.report_ok()
-            await self._publish(host, [unit.facts for unit in answers])
-            present = [unit for unit in answers if self._lab.inventory.is_present(unit.facts.id)]
+            await self._publish(host, [unit.facts for unit in responses])
+            present = [unit for unit in responses if self._lab.inventory.is_present(unit.facts.id)]
             await self._lab.log_files.mark_processes(unit.facts for unit in present)
             for facts, shown in present:
                 if units.is_alive(shown):

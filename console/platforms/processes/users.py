@@ -101,9 +101,9 @@ def _open_in_child(user: User, path: str) -> int:
             subprocess.run(["/bin/sh", "-c", ":"], preexec_fn=send_descriptor, timeout=DEADLINE_S, check=True)
         except subprocess.SubprocessError as error:
             raise OSError(errno.EIO, f"it cannot be opened as {user.name}") from error
-        answer, files, _, _ = socket.recv_fds(ours, 16, 1)
+        response, files, _, _ = socket.recv_fds(ours, 16, 1)
     if not files:
-        raise OSError(int(answer), os.strerror(int(answer)))
+        raise OSError(int(response), os.strerror(int(response)))
     os.set_inheritable(files[0], False)
     return files[0]
 
@@ -162,7 +162,7 @@ def run_as(
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             raise PlatformError(f"no script can be run as {user.name}: {error}") from error
         message = errors if code else output
-        text = os.pread(message.fileno(), caps.HOST_ANSWER.most_bytes, 0).decode(errors="replace")
+        text = os.pread(message.fileno(), caps.HOST_RESPONSE.most_bytes, 0).decode(errors="replace")
     if code:
         raise PlatformError(clean_line(text.strip().rpartition("\n")[2] or f"exit code {code}", 300))
     return text

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from console.model.cluster import Cluster
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
-from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.observation import HttpResponse, Observation, Reach
 from console.model.vocabulary import FaultWord
 
 _BY_REACH = {
@@ -82,7 +82,7 @@ class FirstFailedProbe(_FirstAlarm):
         """Raise an alarm for a probe without an answer."""
         del cluster
         if obs.kind in ("status", "ping"):
-            reach = HttpAnswer.parse(obs.data).reach
+            reach = HttpResponse.parse(obs.data).reach
             if reach not in (Reach.OK, Reach.UNKNOWN):
                 self.raise_alarm(obs.t, _BY_REACH.get(reach, FaultWord.UNKNOWN), obs.src)
 

@@ -55,10 +55,10 @@ class RepeatedActions:
         self._waiting[number] = began, period_s, action
         self._plan_action(number)
 
-    def note_answer(self, name: str, answer: Mapping[str, Any]) -> None:
+    def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
         """Pass an answer to the pace. If that shortens the periods, waiting actions run sooner."""
         before = self._pace.poll_rate
-        self._pace.note_answer(name, answer)
+        self._pace.note_response(name, answer)
         if before is not PollRate.FULL and self._pace.poll_rate is PollRate.FULL:
             self._plan_all()
 
@@ -237,7 +237,7 @@ class SimObserver:
 
             def handle_outcome(outcome: Outcome) -> None:
                 if poll.kind in ("ping", "direct"):
-                    self._repeated.note_answer(member.name, outcome)
+                    self._repeated.note_response(member.name, outcome)
                 self.emit(member.name, poll.kind, _reduce_answer(poll, outcome))
                 if index + 1 < len(polls):
                     send_request(index + 1, began)
@@ -266,7 +266,7 @@ class SimObserver:
                 if "status" in outcome:
                     outcome["body"] = ""
                 self.emit(node.name, kind, outcome)
-                self._repeated.note_answer(node.name, outcome)
+                self._repeated.note_response(node.name, outcome)
                 self._repeated.schedule_next(began, lambda: get_period(node.name), request_status)
 
             client.request_store(
@@ -353,7 +353,7 @@ def _reduce_answer(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
         return outcome
     if poll.reducer is None:
         return {**outcome, "body": ""}
-    answer = pd.reduce_answer(poll.reducer, decode_answer("", outcome["status"], outcome["body"]))
+    answer = pd.reduce_response(poll.reducer, decode_answer("", outcome["status"], outcome["body"]))
     return {**answer, "rtt_ms": outcome["rtt_ms"]}
 
 

@@ -91,8 +91,8 @@ class WireRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class WireAnswer:
-    """An answer ready to be written."""
+class WireResponse:
+    """A response ready to be written."""
 
     status: int = 200
     body: bytes = b""
@@ -129,10 +129,10 @@ def hang_up(request: web.BaseRequest) -> web.Response:
     return web.Response()
 
 
-def build_response(answer: WireAnswer, wall: float) -> web.Response:
+def build_response(response: WireResponse, wall: float) -> web.Response:
     """Build aiohttp's response; the Date header shows the world's time."""
-    headers = {"Content-Type": answer.content_type, "Date": formatdate(wall, usegmt=True), **answer.headers}
-    return web.Response(status=answer.status, body=answer.body, headers=headers)
+    headers = {"Content-Type": response.content_type, "Date": formatdate(wall, usegmt=True), **response.headers}
+    return web.Response(status=response.status, body=response.body, headers=headers)
 
 
 def normalize_number(value: float) -> float | int:
@@ -140,21 +140,21 @@ def normalize_number(value: float) -> float | int:
     return int(value) if float(value).is_integer() else value
 
 
-def answer_pretty(value: Any, status: int = 200) -> WireAnswer:
+def build_pretty_response(value: Any, status: int = 200) -> WireResponse:
     """Return indented JSON with a newline, as PD answers most requests."""
-    return WireAnswer(status, msgspec.json.format(json.dumps(value, ensure_ascii=False).encode()) + b"\n")
+    return WireResponse(status, msgspec.json.format(json.dumps(value, ensure_ascii=False).encode()) + b"\n")
 
 
-def answer_compact(value: Any) -> WireAnswer:
+def build_compact_response(value: Any) -> WireResponse:
     """Return compact JSON without a newline and typed as bytes, as PD answers about regions."""
-    return WireAnswer(200, json.dumps(value, separators=(",", ":")).encode(), BYTES_TYPE)
+    return WireResponse(200, json.dumps(value, separators=(",", ":")).encode(), BYTES_TYPE)
 
 
-def answer_text(status: int, text: str) -> WireAnswer:
+def answer_text(status: int, text: str) -> WireResponse:
     """Return text with a newline, as Go's http.Error writes it."""
-    return WireAnswer(status, (text + "\n").encode(), TEXT_TYPE)
+    return WireResponse(status, (text + "\n").encode(), TEXT_TYPE)
 
 
-def answer_not_found() -> WireAnswer:
+def answer_not_found() -> WireResponse:
     """Return Go's own 404."""
     return answer_text(404, "404 page not found")

@@ -172,7 +172,7 @@ class PortListener:
                 conn, _peer = self._listening_socket.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
-            except OSError:  # out of file descriptors: the client gets no answer, as with a real server
+            except OSError:  # out of file descriptors: the client gets no response, as with a real server
                 return
             conn.setblocking(False)
             if self.state is PortState.RESET or len(self._list_transports()) >= MAX_CONNECTIONS:

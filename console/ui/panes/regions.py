@@ -22,7 +22,7 @@ from console.model.region_health import (
 )
 from console.model.text import pluralize
 from console.model.view import View
-from console.tikv.region_answers import format_key
+from console.tikv.region_responses import format_key
 from console.ui.formatting import format_age, format_count
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings

@@ -10,7 +10,7 @@ import pytest
 
 from console.cluster import fold_all
 from console.detect import reduce_to_data_plane
-from console.model.observation import HttpAnswer, Observation, Reach
+from console.model.observation import HttpResponse, Observation, Reach
 from console.sim.evaluate.simulated_observer import SimObserver, Style
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
@@ -83,7 +83,7 @@ def test_the_same_seed_is_the_same_flight() -> None:
 
 
 def list_outcomes(seen: list[Observation], src: str, kind: str, since: float) -> set[Reach]:
-    return {HttpAnswer.parse(o.data).reach for o in seen if (o.src, o.kind) == (src, kind) and o.t > since}
+    return {HttpResponse.parse(o.data).reach for o in seen if (o.src, o.kind) == (src, kind) and o.t > since}
 
 
 def test_each_death_shows_as_a_socket_would_show_it() -> None:

@@ -17,19 +17,19 @@ NEWEST_TESTED_API = (1, 44)  # the newest version that this console was tested w
 _VERSION = re.compile(r"^(\d{1,3})\.(\d{1,3})$")
 
 
-def choose_version(version_answer: Mapping[str, Any]) -> str:
-    """Return the version to use, from the answer to `GET /version`. Raises EngineError if there is none.
+def choose_version(version_response: Mapping[str, Any]) -> str:
+    """Return the version to use, from the response to `GET /version`. Raises EngineError if there is none.
 
     If even the engine's oldest version is newer than the tested ones, that oldest version is used: answers only gain
     fields.
     """
-    newest = _parse_version(version_answer.get("ApiVersion"))
-    min_version = _parse_version(version_answer.get("MinAPIVersion"))
+    newest = _parse_version(version_response.get("ApiVersion"))
+    min_version = _parse_version(version_response.get("MinAPIVersion"))
     if newest is None:
         raise EngineError("this is no Docker engine: it does not say which API version it speaks", 400)
     if newest < OLDEST_API:
         raise EngineError(
-            f"the engine ({_format_engine_name(version_answer)}) speaks API "
+            f"the engine ({_format_engine_name(version_response)}) speaks API "
             f"{_format_version(newest)}, and this console needs {_format_version(OLDEST_API)}: "
             "Docker 19.03 or newer",
             400,
@@ -37,8 +37,8 @@ def choose_version(version_answer: Mapping[str, Any]) -> str:
     return _format_version(max(min(newest, NEWEST_TESTED_API), min_version or OLDEST_API))
 
 
-def _format_engine_name(version_answer: Mapping[str, Any]) -> str:
-    return str(version_answer.get("Version") or "of unknown version")[:40]
+def _format_engine_name(version_response: Mapping[str, Any]) -> str:
+    return str(version_response.get("Version") or "of unknown version")[:40]
 
 
 def _parse_version(value: Any) -> tuple[int, int] | None:

@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from console.boundary import caps, json_text
 from console.boundary.http_body import PLAIN_ONLY
 
-from .answer_caps import build_response_hook, collect_output, split_lines
 from .api_version import choose_version
 from .daemon_threads import iterate_in_thread, run_in_thread
 from .endpoint import EngineEndpoint
 from .errors import EngineError, describe_engine_error, shorten_id
 from .local_statistics import NO_SAMPLE_STATUSES, LocalStatistics
+from .response_caps import build_response_hook, collect_output, split_lines
 
 if TYPE_CHECKING:
     import docker
@@ -143,11 +143,11 @@ class Engine:
     # -- reading ----------------------------------------------------------------------------------------------------
 
     async def read_info(self) -> dict[str, Any]:
-        """Return the answer to `GET /info`. Raises EngineError, as all calls do."""
+        """Return the response to `GET /info`. Raises EngineError, as all calls do."""
         return await self._call("info", lambda api: dict(api.info()))
 
     async def read_version(self) -> dict[str, Any]:
-        """Return the answer to `GET /version`."""
+        """Return the response to `GET /version`."""
         return await self._call("version", lambda api: dict(api.version(api_version=False)))
 
     async def is_podman(self) -> bool:
@@ -177,7 +177,7 @@ class Engine:
         )
 
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
-        """Return the answer to `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
+        """Return the response to `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
         return await self._call(
             f"inspect {shorten_id(container)}", lambda api: dict(api.inspect_container(container)), urgent=urgent
         )
@@ -340,8 +340,8 @@ class Engine:
         """Change a container's limits, given in the engine's own names (CpuQuota, NanoCpus, Memory, ...)."""
 
         def work(api: docker.APIClient) -> None:
-            answer = api._post_json(api._url("/containers/{0}/update", container), data=limits)
-            api._result(answer, True)
+            response = api._post_json(api._url("/containers/{0}/update", container), data=limits)
+            api._result(response, True)
 
         await self._call(f"update {shorten_id(container)}", work, urgent=True)
 
@@ -350,8 +350,8 @@ class Engine:
 
         def work(api: docker.APIClient) -> str:
             data = {"Image": image, "Cmd": command, **body}
-            answer = api._post_json(api._url("/containers/create"), data=data, params={"name": name})
-            return str(api._result(answer, True)["Id"])
+            response = api._post_json(api._url("/containers/create"), data=data, params={"name": name})
+            return str(api._result(response, True)["Id"])
 
         # After a time-out the engine may still create the container, and then nobody would remove it.
         return await self._call(f"create {name}", work, urgent=True, deadline_s=CREATE_FACTOR * self.deadline_s)
@@ -408,7 +408,7 @@ class Engine:
         await self._call(f"build {tag}", work, deadline_s=BUILD_TIMEOUT_S)
 
     async def find_image(self, name: str) -> dict[str, Any] | None:
-        """Return the answer to `GET /images/{name}/json`, or None if the engine does not have the image."""
+        """Return the response to `GET /images/{name}/json`, or None if the engine does not have the image."""
         try:
             return await self._call(f"image {name}", lambda api: dict(api.inspect_image(name)))
         except EngineError as error:
@@ -444,7 +444,7 @@ class Engine:
                 raise
 
     async def inspect_network(self, name: str) -> dict[str, Any]:
-        """Return the answer to `GET /networks/{name}`."""
+        """Return the response to `GET /networks/{name}`."""
         return await self._call(f"network {name}", lambda api: dict(api.inspect_network(name)), urgent=True)
 
 
@@ -480,7 +480,7 @@ def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
 
 
 def _read_lines(stream: Any) -> Iterator[bytes]:
-    """Yield the lines of a stream of the SDK, and close its answer: Python reports an error if it collects an open
+    """Yield the lines of a stream of the SDK, and close its response: Python reports an error if it collects an open
     one."""
     try:
         yield from split_lines(stream)

@@ -33,10 +33,10 @@ class LocalStatistics:
                 asyncio.timeout(deadline_s),
                 self._connections.stream("GET", url, deadline_s=deadline_s) as response,
             ):
-                content = await http_body.read_body(response, caps.ENGINE_ANSWER)
+                content = await http_body.read_body(response, caps.ENGINE_RESPONSE)
             if response.status_code in NO_SAMPLE_STATUSES:
                 return None
-            answer = dict(json_text.decode_json(content, caps.ENGINE_ANSWER))
+            answer = dict(json_text.decode_json(content, caps.ENGINE_RESPONSE))
         except (HttpError, TimeoutError) as error:
             raise EngineError(f"{operation}: {str(error) or 'no answer in time'}", retryable=True) from error
         except caps.ExcessError as error:

@@ -86,8 +86,10 @@ class ComposeProject:
     async def may_have_several_clusters(self) -> bool:
         """Return False if the command lines show at little cost that all PD members form one cluster."""
         listings = (list_project_containers(engine, self.name, self.mapping) for engine in self.engines.values())
-        answers = await asyncio.gather(*listings, return_exceptions=True)  # the session reports an engine that is away
-        rows = [r for a in answers if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
+        responses = await asyncio.gather(
+            *listings, return_exceptions=True
+        )  # the session reports an engine that is away
+        rows = [r for a in responses if isinstance(a, list) for r in a if _find_role(r, self.mapping) is Role.PD]
         peers = {read_flags(split_command([r.get("Command") or ""])).get("--initial-cluster", "") for r in rows}
         return len(rows) > 1 and (len(peers) > 1 or peers.pop().count("=") < len(rows))
 
@@ -96,16 +98,16 @@ class ComposeProject:
 
         Raises EngineError if an engine does not answer; with `reachable` its containers are left out instead.
         """
-        answers = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
+        responses = await asyncio.gather(*(self._list_host(host) for host in self.engines), return_exceptions=True)
         named_containers = []
         unreachable_hosts = []
-        for host, answer in zip(self.engines, answers, strict=True):
-            if isinstance(answer, EngineError):
-                unreachable_hosts.append((host, answer))
-            elif isinstance(answer, BaseException):
-                raise answer
+        for host, response in zip(self.engines, responses, strict=True):
+            if isinstance(response, EngineError):
+                unreachable_hosts.append((host, response))
+            elif isinstance(response, BaseException):
+                raise response
             else:
-                named_containers = self.adopt(host, answer)
+                named_containers = self.adopt(host, response)
         if unreachable_hosts and (len(unreachable_hosts) == len(self.engines) or not reachable):
             raise unreachable_hosts[0][1]
         return [c for c in named_containers if c.host not in dict(unreachable_hosts)]

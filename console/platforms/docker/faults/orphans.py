@@ -70,7 +70,7 @@ async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collec
 async def _scan_containers(
     lab: DockerLab, left_alone: Collection[str], ask: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
-    """Return the answers for every running container that is not to be left alone."""
+    """Return the responses for every running container that is not to be left alone."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
         return []  # without the helper image no fault can be in a namespace, and no scan is possible
     host_containers = [c for c in await lab.list_reachable() if c.host == lab.host]
@@ -85,7 +85,7 @@ async def _scan_containers(
 
     async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every scan has removed its helper
         scans = [group.create_task(scan_with_limit(c)) for c in to_scan]
-    return [answer for task in scans for answer in task.result()]
+    return [response for task in scans for response in task.result()]
 
 
 async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 DEADLINE_S = 10.0
 KEEPALIVE_S = 30.0
-CLOSE_DEADLINE_S = 1.0  # for the other side's answer to the end of a WebSocket
+CLOSE_DEADLINE_S = 1.0  # for the other side's response to the end of a WebSocket
 MAX_WAIT_S = 5.0  # of a server that asks to come back later
 MAX_REFUSAL_BYTES = 20_000
 JSON_TYPE = "application/json"
@@ -85,12 +85,12 @@ class KubeApi:
         try:
             async with asyncio.timeout(deadline_s) as deadline:
                 while True:
-                    async with self._open(method, path, body, parameters, headers, log_in) as answer:
-                        raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER)
-                    if answer.status != TOO_MANY_REQUESTS:
-                        return self._read_answer(answer, raw, operation)
-                    status = answer.status
-                    await wait_as_asked(answer)
+                    async with self._open(method, path, body, parameters, headers, log_in) as response:
+                        raw = await http_body.read_body(_Raw(response), caps.KUBE_RESPONSE)
+                    if response.status != TOO_MANY_REQUESTS:
+                        return self._read_answer(response, raw, operation)
+                    status = response.status
+                    await wait_as_asked(response)
         except TimeoutError as error:
             failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
             way = f" behind the proxy {describe_proxy(self.access.proxy)}" if self.access.proxy else ""
@@ -110,9 +110,9 @@ class KubeApi:
         headers: Mapping[str, str] | None = None,
         waits_for_login: bool = True,
     ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        """Yield an answer whose body has not been read yet.
+        """Yield a response whose body has not been read yet.
 
-        Raises PlatformError if there is no answer, if it is a gateway's, or if the credentials are refused.
+        Raises PlatformError if there is no response, if it is a gateway's, or if the credentials are refused.
 
         Args:
             body: Sent as JSON_TYPE, or as it is if it is bytes.
@@ -150,13 +150,13 @@ class KubeApi:
                     params=parameters,
                     allow_redirects=False,
                     **self._build_options(credentials, request_headers),
-                ) as answer:
-                    if answer.status != UNAUTHORIZED_STATUS and not may_be_foreign(answer):
+                ) as response:
+                    if response.status != UNAUTHORIZED_STATUS and not may_be_foreign(response):
                         self._login.note_acceptance(credentials)
-                        yield answer
+                        yield response
                         return
-                    refusal = await self._read_refusal(answer, credentials, f"{method} {path}")
-                if answer.status != UNAUTHORIZED_STATUS:
+                    refusal = await self._read_refusal(response, credentials, f"{method} {path}")
+                if response.status != UNAUTHORIZED_STATUS:
                     raise refusal
                 self._login.note_refusal(credentials)
                 refused_credentials = credentials
@@ -168,40 +168,42 @@ class KubeApi:
         except (aiohttp.ClientError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
-    async def _read_refusal(self, answer: aiohttp.ClientResponse, credentials: Credentials, what: str) -> PlatformError:
-        """Return the error for a 401, a gateway's answer or a refused WebSocket.
+    async def _read_refusal(
+        self, response: aiohttp.ClientResponse, credentials: Credentials, what: str
+    ) -> PlatformError:
+        """Return the error for a 401, a gateway's response or a refused WebSocket.
 
         A gateway's status says nothing about an object.
         """
         raw = b""
         with contextlib.suppress(caps.ExcessError, TimeoutError):
             async with asyncio.timeout(MAX_WAIT_S):
-                raw = await http_body.read_body(_Raw(answer), caps.KUBE_ANSWER, MAX_REFUSAL_BYTES)
+                raw = await http_body.read_body(_Raw(response), caps.KUBE_RESPONSE, MAX_REFUSAL_BYTES)
         message = read_status_message(raw)
-        if answer.status == UNAUTHORIZED_STATUS:
-            responder = "a gateway" if may_be_foreign(answer) else "the API server"
+        if response.status == UNAUTHORIZED_STATUS:
+            responder = "a gateway" if may_be_foreign(response) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
             return PlatformError(
-                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", answer.status, retryable=True
+                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", response.status, retryable=True
             )
         if message is not None:
-            return PlatformError(f"{what}: {message}", answer.status)
-        return PlatformError(describe_foreign_answer(self.access, answer, raw), retryable=True)
+            return PlatformError(f"{what}: {message}", response.status)
+        return PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
-    def _read_answer(self, answer: aiohttp.ClientResponse, raw: bytes, what: str) -> Any:
+    def _read_answer(self, response: aiohttp.ClientResponse, raw: bytes, what: str) -> Any:
         """Return the decoded body. Raises PlatformError with the server's own message for a refusal."""
-        if answer.status < 400:
+        if response.status < 400:
             try:
-                return json_text.decode_json(raw, caps.KUBE_ANSWER) if raw else None
+                return json_text.decode_json(raw, caps.KUBE_RESPONSE) if raw else None
             except caps.ExcessError:
                 raise
             except ValueError:
                 pass
         elif (message := read_status_message(raw)) is not None:
-            raise PlatformError(f"{what}: {message}", answer.status)
-        elif answer.status == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
-            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", answer.status)
-        raise PlatformError(describe_foreign_answer(self.access, answer, raw), retryable=True)
+            raise PlatformError(f"{what}: {message}", response.status)
+        elif response.status == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
+            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", response.status)
+        raise PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
     @contextlib.asynccontextmanager
     async def connect(
@@ -221,9 +223,9 @@ class KubeApi:
             ) as connection:
                 yield connection
         except _NoUpgradeError as refused:
-            with contextlib.closing(refused.answer) as answer:
-                refusal = await self._read_refusal(answer, credentials, path)
-            if answer.status == UNAUTHORIZED_STATUS:
+            with contextlib.closing(refused.answer) as response:
+                refusal = await self._read_refusal(response, credentials, path)
+            if response.status == UNAUTHORIZED_STATUS:
                 self._login.note_refusal(credentials)
             raise refusal from None
         except (aiohttp.ClientError, OSError) as error:
@@ -269,34 +271,34 @@ class KubeApi:
 
 
 class _NoUpgradeError(Exception):
-    """The answer to a request for a WebSocket that is none."""
+    """The response to a request for a WebSocket that is none."""
 
-    def __init__(self, answer: aiohttp.ClientResponse) -> None:
-        self.answer = answer
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self.answer = response
 
 
 async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
     """Raise _NoUpgradeError before aiohttp follows a redirect of a WebSocket, or drops the words of a refusal."""
-    answer = await send(request)
-    if "Upgrade" in request.headers and answer.status != SWITCHING_STATUS:
-        raise _NoUpgradeError(answer)
-    return answer
+    response = await send(request)
+    if "Upgrade" in request.headers and response.status != SWITCHING_STATUS:
+        raise _NoUpgradeError(response)
+    return response
 
 
 class _Raw:
-    """An answer of aiohttp as `http_body` reads it."""
+    """A response of aiohttp as `http_body` reads it."""
 
-    def __init__(self, answer: aiohttp.ClientResponse) -> None:
-        self.headers: Mapping[str, str] = answer.headers
-        self._answer = answer
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self.headers: Mapping[str, str] = response.headers
+        self._answer = response
 
     def aiter_raw(self) -> AsyncIterator[bytes]:
         return self._answer.content.iter_any()
 
 
-async def wait_as_asked(answer: aiohttp.ClientResponse) -> None:
+async def wait_as_asked(response: aiohttp.ClientResponse) -> None:
     """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
-    wait_s = min(parse_whole(answer.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
+    wait_s = min(parse_whole(response.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
     await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
 
 

@@ -32,8 +32,8 @@ MAX_SHOWN_BYTES = 64_000
 CLUSTER_EXTENSION = "client.authentication.k8s.io/exec"
 
 
-class PluginAnswer(msgspec.Struct, frozen=True, rename="camel"):
-    """The `status` of a plugin's answer."""
+class PluginResponse(msgspec.Struct, frozen=True, rename="camel"):
+    """The `status` of a plugin's response."""
 
     token: str | None = None
     client_certificate_data: str | None = None
@@ -41,7 +41,7 @@ class PluginAnswer(msgspec.Struct, frozen=True, rename="camel"):
     expiration_timestamp: datetime | None = None
 
 
-async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) -> PluginAnswer:
+async def run_plugin(plugin: PluginEntry, access: KubeAccess, authority: bytes) -> PluginResponse:
     """Run the plugin and return its credentials. Raises PlatformError, in the plugin's own words if it has any."""
     is_interactive = plugin.interactive_mode != "Never" and os.isatty(0) and not is_screen_open()
     spec: dict[str, Any] = {"interactive": is_interactive}
@@ -151,18 +151,18 @@ def _quote_output(output: bytes | bytearray) -> str:
     return f": {' … '.join(dict.fromkeys((readable_lines[0], readable_lines[-1])))}" if readable_lines else ""
 
 
-def _parse_answer(output: bytes, version: str) -> PluginAnswer:
+def _parse_answer(output: bytes, version: str) -> PluginResponse:
     """Return the credentials in a plugin's output, which is JSON or YAML. Raises ValueError."""
     try:
-        answer = read_mapping(decode_document(output.decode("utf-8-sig")))
+        response = read_mapping(decode_document(output.decode("utf-8-sig")))
     except ValueError:
-        answer = {}
-    if answer.get("kind") != "ExecCredential":
+        response = {}
+    if response.get("kind") != "ExecCredential":
         raise ValueError(f"printed no ExecCredential object{_quote_output(output)}")
-    if answer.get("apiVersion") != version:
-        raise ValueError(f"answered with the apiVersion {answer.get('apiVersion')}, but the kubeconfig has {version}")
+    if response.get("apiVersion") != version:
+        raise ValueError(f"answered with the apiVersion {response.get('apiVersion')}, but the kubeconfig has {version}")
     try:
-        status = msgspec.convert(answer.get("status") or {}, PluginAnswer)
+        status = msgspec.convert(response.get("status") or {}, PluginResponse)
     except msgspec.ValidationError as error:
         raise ValueError(f"gave a wrong status: {str(error).replace('`$.', '`')}") from error
     if bool(status.client_certificate_data) != bool(status.client_key_data):

@@ -17,7 +17,7 @@ from console.model.platform import PlatformError
 from console.tikv.tls import build_client_context
 
 from .config import KubeAccess, PluginEntry, UserEntry, read_file
-from .credential_plugin import PluginAnswer
+from .credential_plugin import PluginResponse
 
 FILE_CACHE_S = 60.0  # the kubelet renews the token of a pod, and other programs renew certificates
 _CERTIFICATE_PATTERN = re.compile(rb"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
@@ -48,15 +48,15 @@ def find_plugin(access: KubeAccess) -> PluginEntry | None:
     return user.exec if access.server.startswith("https:") and not any(other_credentials) else None
 
 
-def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) -> Credentials:
-    """Return the credentials of the kubeconfig and its files, or of its plugin's answer. Raises PlatformError."""
+def build_credentials(access: KubeAccess, response: PluginResponse | None = None) -> Credentials:
+    """Return the credentials of the kubeconfig and its files, or of its plugin's response. Raises PlatformError."""
     user = access.user
     folder = access.user_folder
     headers = _list_impersonation(user)
     if not access.server.startswith("https:"):
         return Credentials(headers, None, "a request without credentials (they are sent only to an https:// server)")
     expires = time.time() + FILE_CACHE_S if user.token_file or user.client_certificate else math.inf
-    if answer is None:
+    if response is None:
         authorization, origin = _choose_authorization(user, folder)
         pair = (
             _read_data("client-certificate", user.client_certificate_data, user.client_certificate, folder),
@@ -64,10 +64,10 @@ def build_credentials(access: KubeAccess, answer: PluginAnswer | None = None) ->
         )
     else:
         origin = f"the credentials of the plugin {user.exec and user.exec.command}"
-        authorization = _format_bearer(answer.token or "", origin)
-        pair = (answer.client_certificate_data or "").encode(), (answer.client_key_data or "").encode()
-        expires = answer.expiration_timestamp.timestamp() if answer.expiration_timestamp else math.inf
-    holder = "the plugin's clientCertificateData" if answer else "the kubeconfig's client-certificate"
+        authorization = _format_bearer(response.token or "", origin)
+        pair = (response.client_certificate_data or "").encode(), (response.client_key_data or "").encode()
+        expires = response.expiration_timestamp.timestamp() if response.expiration_timestamp else math.inf
+    holder = "the plugin's clientCertificateData" if response else "the kubeconfig's client-certificate"
     tls = _build_tls(read_authority(access), access.cluster.insecure_skip_tls_verify, *pair, holder)
     if authorization:
         return Credentials((("Authorization", authorization), *headers), tls, origin, expires)

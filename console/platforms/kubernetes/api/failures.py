@@ -33,21 +33,21 @@ def read_status_message(raw: bytes) -> str | None:
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 
 
-def may_be_foreign(answer: aiohttp.ClientResponse) -> bool:
-    """Return whether status or type of an answer are those of a gateway: a redirect, a page, a failure to pass on."""
-    is_redirect = 300 <= answer.status < 400
-    return is_redirect or answer.status in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES) or "html" in answer.content_type
+def may_be_foreign(response: aiohttp.ClientResponse) -> bool:
+    """Return whether status or type of a response are those of a gateway: a redirect, a page, a failure to pass on."""
+    is_redirect = 300 <= response.status < 400
+    return is_redirect or response.status in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES) or "html" in response.content_type
 
 
-def describe_foreign_answer(access: KubeAccess, answer: aiohttp.ClientResponse, raw: bytes) -> str:
+def describe_foreign_answer(access: KubeAccess, response: aiohttp.ClientResponse, raw: bytes) -> str:
     """Return who answered in the API server's place, and its words."""
-    if location := answer.headers.get("Location"):
+    if location := response.headers.get("Location"):
         content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
     else:
-        content = quote_body(raw) or clean_line(answer.reason or "no text", 100)
-    is_proxy = access.proxy and (answer.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
+        content = quote_body(raw) or clean_line(response.reason or "no text", 100)
+    is_proxy = access.proxy and (response.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
     responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
-    return f"{responder} answers in place of Kubernetes with HTTP {answer.status}: {content}"
+    return f"{responder} answers in place of Kubernetes with HTTP {response.status}: {content}"
 
 
 def quote_body(raw: bytes) -> str:
@@ -61,7 +61,7 @@ def quote_body(raw: bytes) -> str:
 
 
 def describe_connection_error(access: KubeAccess, error: Exception) -> str:
-    """Return why a request got no answer."""
+    """Return why a request got no response."""
     import aiohttp
 
     from .proxy import SocksError

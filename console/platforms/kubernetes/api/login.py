@@ -111,8 +111,8 @@ class KubeLogin:
             if is_after_failure:
                 self._reread_access()
             plugin = find_plugin(self.access)
-            answer = await run_plugin(plugin, self.access, read_authority(self.access)) if plugin else None
-            self._adopt(build_credentials(self.access, answer), time.monotonic() - began)
+            response = await run_plugin(plugin, self.access, read_authority(self.access)) if plugin else None
+            self._adopt(build_credentials(self.access, response), time.monotonic() - began)
             self._failure = None
         except PlatformError as error:
             LOG.warning("%s", error)

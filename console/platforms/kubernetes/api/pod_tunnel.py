@@ -61,7 +61,7 @@ class PodTunnel:
 
     @property
     def is_answering(self) -> bool:
-        """Whether an answer, or the rest of one, is still to come."""
+        """Whether a response, or the rest of one, is still to come."""
         return self._http.our_state is not h11.IDLE and self._http.their_state in (h11.SEND_RESPONSE, h11.SEND_BODY)
 
     async def shake_hands(self) -> None:
@@ -77,7 +77,7 @@ class PodTunnel:
                 await self._flush()
 
     async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> h11.Response:
-        """Send a request and return the head of its answer."""
+        """Send a request and return the head of its response."""
         length = {"Content-Length": str(len(body))} if body or method != "GET" else {}
         head = h11.Request(method=method, target=target, headers=[*{"Host": self._host, **headers, **length}.items()])
         self._tls.write(b"".join(self._http.send(e) or b"" for e in (head, h11.Data(body), h11.EndOfMessage())))
@@ -87,7 +87,7 @@ class PodTunnel:
         return event
 
     async def read_body(self) -> AsyncIterator[bytes]:
-        """Yield what is left of the answer's body."""
+        """Yield what is left of the response's body."""
         while self.is_answering:
             if isinstance(event := await self._read_event(), h11.Data):
                 yield bytes(event.data)

@@ -147,19 +147,21 @@ class _ProxyWay:
         from aiohttp import web
 
         path = f"{self._pod_path}:{self._port}/proxy{request.path_qs}"
-        async with self._api.open(request.method, path, body or None, headers=headers, waits_for_login=False) as answer:
-            if answer.status < 400:
+        async with self._api.open(
+            request.method, path, body or None, headers=headers, waits_for_login=False
+        ) as response:
+            if response.status < 400:
                 self._next_check = math.inf
-                return await _return_answer(request, answer.status, answer.headers, answer.content.iter_any())
-            raw = await answer.content.read(4096)
+                return await _return_answer(request, response.status, response.headers, response.content.iter_any())
+            raw = await response.content.read(4096)
         message = read_status_message(raw)
-        if answer.status == TOO_MANY_REQUESTS:
-            raise PlatformError("the API server refuses requests as too many", answer.status)
+        if response.status == TOO_MANY_REQUESTS:
+            raise PlatformError("the API server refuses requests as too many", response.status)
         if message is None:  # the pod's own error
-            return web.Response(status=answer.status, body=raw[: caps.MAX_TEXT_LENGTH])
+            return web.Response(status=response.status, body=raw[: caps.MAX_TEXT_LENGTH])
         if _NOT_REACHED not in message:
-            if answer.status not in NO_POD_STATUSES:
-                raise PlatformError(message, answer.status)
+            if response.status not in NO_POD_STATUSES:
+                raise PlatformError(message, response.status)
         elif not any(word in message for word in _CLOSED_WORDS):
             await asyncio.sleep(MAX_SILENCE_S)
         elif await self._check_tls():

@@ -1,6 +1,6 @@
 """The kept tunnels to one port of a pod: one, and another only while a long request keeps the others busy.
 
-A tunnel is opened by a task of its own, and an answer that nobody waits for any more is still read. So a request that
+A tunnel is opened by a task of its own, and a response that nobody waits for any more is still read. So a request that
 gives up costs no port-forward, and never leaves a handshake half done.
 """
 
@@ -22,8 +22,8 @@ from .pod_tunnel import HANDSHAKE_DEADLINE_S, PodTunnel
 
 MAX_TUNNELS = 6  # so many kinds of requests go to a PD member at once
 SHARING_WAIT_S = 0.1  # for a busy tunnel, before another one is opened
-ABANDONED_DEADLINE_S = 10.0  # for reading an answer that nobody waits for
-MAX_ABANDONED_BYTES = 4_000_000  # of such an answer
+ABANDONED_DEADLINE_S = 10.0  # for reading a response that nobody waits for
+MAX_ABANDONED_BYTES = 4_000_000  # of such a response
 RETRY_PAUSE_S = 1.0  # after a closed port
 REFUSED_PAUSE_S = 10.0  # after a refused certificate or port-forward
 NO_POD_STATUSES = (400, 404)  # the pod has no node or no address yet, or does not exist

@@ -107,12 +107,12 @@ async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
     objects: list[Mapping[str, Any]] = []
     for kind in RESOURCE_BY_KIND:
         try:
-            answer = await pods.api.ask("GET", get_path(pods, kind), parameters={"labelSelector": INJECTION_LABEL})
+            response = await pods.api.ask("GET", get_path(pods, kind), parameters={"labelSelector": INJECTION_LABEL})
         except PlatformError as error:
             if error.missing:
                 continue
             raise
-        objects += [{**read_mapping(o), "kind": kind} for o in read_list(read_mapping(answer).get("items"))]
+        objects += [{**read_mapping(o), "kind": kind} for o in read_list(read_mapping(response).get("items"))]
     return objects
 
 

@@ -1,4 +1,4 @@
-"""A process whose clock is wrong. Its own answers prove it: each one carries the time at which it was sent.
+"""A process whose clock is wrong. Its own responses prove it: each one carries the time at which it was sent.
 
 The date of a store never goes back, because its HTTP library keeps it until the clock has passed it. So a date that
 stands still proves a step back.
@@ -27,7 +27,7 @@ from ..lab import KubeLab
 from .chaos_kinds import ChaosFault, ChaosUndo
 
 TICK_S = 1.1  # a date that runs has changed after this time
-TOLERANCE_S = 2.5  # an answer tells whole seconds, and is compared with another one
+TOLERANCE_S = 2.5  # a response tells whole seconds, and is compared with another one
 MIN_OFFSET_S = 5.0
 CLOCK_TIMEOUT_S = 5.0
 
@@ -90,8 +90,8 @@ async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
         date = await _read_pod_date(lab, undo)
         if date == before:
             return None
-    async with _explain_failure("the API server"), lab.pods.api.open("GET", "/version") as answer:
-        return date - _parse_date(answer.status, answer.headers)
+    async with _explain_failure("the API server"), lab.pods.api.open("GET", "/version") as response:
+        return date - _parse_date(response.status, response.headers)
 
 
 async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
@@ -105,16 +105,16 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
             raise ValueError("it has no port")
         try:
             while True:
-                async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as answer:
-                    if answer.status_code != PROXY_UNREACHABLE:  # as while its tunnel is being opened
-                        return _parse_date(answer.status_code, answer.headers)
+                async with connections.stream("GET", url + path, deadline_s=CLOCK_TIMEOUT_S) as response:
+                    if response.status_code != PROXY_UNREACHABLE:  # as while its tunnel is being opened
+                        return _parse_date(response.status_code, response.headers)
                 await asyncio.sleep(TICK_S)
         finally:
             await connections.close()
 
 
 def _parse_date(status: int, headers: Mapping[str, str]) -> float:
-    """Return the time at which an answer was sent, in Unix seconds. Raises ValueError."""
+    """Return the time at which a response was sent, in Unix seconds. Raises ValueError."""
     if status != 200 or "Date" not in headers:
         raise ValueError(f"HTTP {status}" if status != 200 else "its answer has no date")
     return parsedate_to_datetime(headers["Date"]).timestamp()

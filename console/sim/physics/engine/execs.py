@@ -1,4 +1,4 @@
-"""`exec`: a second program in a running container, and the engine's answers about it."""
+"""`exec`: a second program in a running container, and the engine's responses about it."""
 
 from __future__ import annotations
 

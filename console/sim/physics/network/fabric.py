@@ -24,7 +24,7 @@ class ConnectionState(StrEnum):
 
     OK = "ok"
     REFUSED = "refused"  # no process listens, or a rule rejects: RST
-    SILENT = "silent"  # connected, without an answer: the process is frozen
+    SILENT = "silent"  # connected, without a response: the process is frozen
     LOST = "lost"  # packets are dropped
     NO_NETWORK = "no-network"  # one end has no interface, so its address does not exist
     NO_NAME = "no-name"  # needs a new connection, and the name does not resolve
@@ -102,7 +102,7 @@ class _PathDirection:
 
 
 class Fabric:
-    """The network between all containers. Its answers are cached for one version of the world."""
+    """The network between all containers. Its responses are cached for one version of the world."""
 
     def __init__(self, engine: SimEngine) -> None:
         self.engine = engine
@@ -191,7 +191,7 @@ class Fabric:
     # -- names -------------------------------------------------------------------------------------------------------
 
     def resolve_name(self, asker: SimContainer, name: str) -> SimContainer | None:
-        """Return the answer of the engine's resolver on the networks of the asking container, or None."""
+        """Return the response of the engine's resolver on the networks of the asking container, or None."""
         self._clear_outdated()
         if asker.id in self._dns_lost_at:
             return None

@@ -92,7 +92,7 @@ _DURATION_PART = re.compile(r"(\d+(?:\.\d+)?)(h|ms|us|µs|ns|m|s)")
 
 
 class ConfigError(ValueError):
-    """A refusal of an edit; the text is PD's answer (400)."""
+    """A refusal of an edit; the text is PD's response (400)."""
 
 
 def parse_go_duration(text: str) -> float:

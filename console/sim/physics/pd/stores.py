@@ -28,7 +28,7 @@ class SlowStoreHold:
         default_factory=lambda: {"recovery-duration": 1800, "batch": 3, "enable-network-slow-store": False}
     )
     store: int | None = None
-    is_reported: bool = True  # before 8.5.5 the answer of PD has neither the store nor `batch`
+    is_reported: bool = True  # before 8.5.5 the response of PD has neither the store nor `batch`
     _slow_at: float = 0.0  # when the store's score was last seen raised
 
     def follow_scores(self, metas: Mapping[int, StoreMeta], now: float) -> None:

@@ -1,4 +1,4 @@
-"""`chx`, the fault helper's program, for the simulated kernel: same commands, same marks, same answers.
+"""`chx`, the fault helper's program, for the simulated kernel: same commands, same marks, same responses.
 
 The real one is a shell script around iptables and tc. Here its commands become rules of the namespace in which it runs.
 """

@@ -19,7 +19,7 @@ REQUEST_TIMEOUT_S = 5.0  # a request without a leader fails after its back-offs
 
 
 def run_ycsb_shell(machine: Machine, container: SimContainer, lines: Sequence[str]) -> Result:
-    """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of answer each, in go-ycsb's words."""
+    """Run `insert KEY FIELD=VALUE`, `read KEY` and `delete KEY`: one line of response each, in go-ycsb's words."""
     out = ""
     duration_s = 0.05
     for words in (line.split() for line in lines if line.strip()):

@@ -49,8 +49,8 @@ class RawRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class RawAnswer:
-    """A store's answer to a raw request."""
+class RawResponse:
+    """A store's response to a raw request."""
 
     error: RegionError | None = None
     found: dict[bytes, bytes] = field(default_factory=dict)  # the pairs that a read found, or that a swap met
@@ -72,7 +72,7 @@ class RawData:
         self._lost: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
         raft.on_leader.append(self._handle_new_leader)
 
-    def serve(self, store: int, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
+    def serve(self, store: int, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
         """Serve a request that has reached a store.
 
         `reply` is called at most once, now or later; a write that was proposed takes its course whether or not anybody
@@ -82,7 +82,7 @@ class RawData:
         if request.is_load:
             (counters.get if request.changes is None else counters.put).add(1, SERVICE_S)
         if (error := self._check_route(store, request)) is not None:
-            return reply(RawAnswer(error))
+            return reply(RawResponse(error))
         region = self.raft.regions[request.region]
         region.awake_until = self.kernel.now + AWAKE_S
         if request.changes is None and (request.is_stale or self._reads_as_deposed(region, store)):
@@ -92,11 +92,11 @@ class RawData:
         if region.leader != store:
             is_known = bool(region.leader) and self.raft.is_linked(store, region.leader)
             leader = (region.leader, region.peers[region.leader]) if is_known else None
-            return reply(RawAnswer(RegionError.NOT_LEADER, leader=leader))
+            return reply(RawResponse(RegionError.NOT_LEADER, leader=leader))
         if request.changes is None and (region.healthy or self.kernel.now < region.lost_at + LEASE_S):
             return reply(self._apply(region, request))
         if request.changes and any(request.changes.values()) and self.raft.stores[store].disk.full:
-            return reply(RawAnswer(RegionError.DISK_FULL))
+            return reply(RawResponse(RegionError.DISK_FULL))
         if request.changes is not None and self.bug is PlantedBug.LOST_WRITE:
             return reply(self._apply(region, request))
         return self._propose(region, request, reply)
@@ -111,7 +111,7 @@ class RawData:
             return RegionError.EPOCH_NOT_MATCH
         return None if all(map(region.holds, request.changes or [request.start])) else RegionError.KEY_NOT_IN_REGION
 
-    def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawAnswer], None]) -> None:
+    def _propose(self, region: Region, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
         """Commit when the leader has a majority.
 
         If it is replaced first, the outcome is hidden from the client: the next leader applies the entry only if the
@@ -123,11 +123,11 @@ class RawData:
 
         def try_commit() -> None:
             if region.id not in self.raft.regions or region.version != request.version:
-                reply(RawAnswer(RegionError.EPOCH_NOT_MATCH))
+                reply(RawResponse(RegionError.EPOCH_NOT_MATCH))
             elif (region.leader, region.term) != (store, term):
                 if has_reached_followers:
                     self._apply(region, request)
-                reply(RawAnswer(RegionError.STALE_COMMAND))
+                reply(RawResponse(RegionError.STALE_COMMAND))
             elif region.healthy and not self.raft.stores[store].disk.hung:
                 reply(self._apply(region, request))
             else:
@@ -146,17 +146,17 @@ class RawData:
         )
         return max([raft.stores[leader].disk.sync_s, *delays[: region.majority]])
 
-    def _apply(self, region: Region, request: RawRequest) -> RawAnswer:
+    def _apply(self, region: Region, request: RawRequest) -> RawResponse:
         if request.changes is None:
-            return RawAnswer(found=_select_range(self.committed, region, request, self._lost[region.leader]))
+            return RawResponse(found=_select_range(self.committed, region, request, self._lost[region.leader]))
         current_value = self.committed.get(request.start)
         if request.expected in ((), (current_value,)):
             for key, value in request.changes.items():
                 self._commit(region, key, value)
             is_doubled = request.expected and self.bug is PlantedBug.DOUBLE_SWAP
             if is_doubled and self.kernel.chance("raw").random() < DOUBLED_SHARE:
-                return self._apply(region, request)  # the client gets the answer of the second time
-        return RawAnswer(found={} if current_value is None else {request.start: current_value})
+                return self._apply(region, request)  # the client gets the response of the second time
+        return RawResponse(found={} if current_value is None else {request.start: current_value})
 
     def _commit(self, region: Region, key: bytes, value: bytes | None) -> None:
         old = self.committed.get(key)
@@ -201,20 +201,20 @@ class RawData:
             del self._deposed[region.id]
         return True
 
-    def _read_as_follower(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
+    def _read_as_follower(self, region: Region, store: int, request: RawRequest) -> RawResponse:
         if self.bug is PlantedBug.STALE_FOLLOWER and request.is_load:
             return self._read_own_data(region, store, request)
         if not region.healthy or not self._catch_up(region, store):
-            return RawAnswer(RegionError.NOT_LEADER)
-        return RawAnswer(found=_select_range(self.committed, region, request, self._lost[store]))
+            return RawResponse(RegionError.NOT_LEADER)
+        return RawResponse(found=_select_range(self.committed, region, request, self._lost[store]))
 
-    def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawAnswer:
+    def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawResponse:
         """A follower learns that a write is committed with the next write, or with the next heartbeat."""
         outdated_values = self._outdated[store]
         if self._catch_up(region, store) and store != region.leader and region.id in self._newest:
             at, key, old = self._newest[region.id]
             outdated_values = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
-        return RawAnswer(found=_select_range(self.committed, region, request, outdated_values))
+        return RawResponse(found=_select_range(self.committed, region, request, outdated_values))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:
         is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed.get(region.id) == store

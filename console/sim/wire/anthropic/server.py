@@ -2,7 +2,7 @@
 
 It also serves Chat Completions, as llama.cpp and Ollama do. Facts: docs/facts/diagnosis.md 2.2, 2.5 to 2.7.
 
-Its answers name the first component and fault whose words the prompt contains. That is enough to test how answers are
+Its responses name the first component and fault whose words the prompt contains. That is enough to test how answers are
 streamed, shown and scored, and useless as a diagnosis.
 """
 

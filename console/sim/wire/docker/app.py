@@ -12,7 +12,7 @@ from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.http import BodyTooLongError, WireRequest, hang_up, read_request
 
-from .call import ENGINE_HEADERS, DockerCall, Route, answer_json, answer_refusal
+from .call import ENGINE_HEADERS, DockerCall, Route, answer_refusal, build_json_response
 from .containers import ContainerApi
 from .exec import ExecApi
 from .networks import NetworkApi
@@ -49,7 +49,7 @@ class DockerApi:
         try:
             question = await read_request(request)
         except BodyTooLongError as error:
-            return answer_json({"message": str(error)}, 400)
+            return build_json_response({"message": str(error)}, 400)
         self.clock.sync()
         path = question.path
         match = _VERSIONED_PATH.fullmatch(path)
@@ -62,28 +62,28 @@ class DockerApi:
             return web.Response(status=404, text="Not Found\n")
         return self._apply_profile(path, await self._dispatch_request(request, question, path))
 
-    def _apply_profile(self, path: str, answer: web.StreamResponse) -> web.StreamResponse:
-        """Return the answer in the form of the engine version that the profile imitates."""
-        if answer.prepared or self._profile is DEFAULT_PROFILE:
-            return answer
-        answer.headers["Api-Version"] = format_version(self._profile.api)
-        answer.headers["Server"] = f"Docker/{self._profile.engine} (linux)"
-        if not isinstance(answer, web.Response) or not answer.body or answer.status != 200:
-            return answer
+    def _apply_profile(self, path: str, response: web.StreamResponse) -> web.StreamResponse:
+        """Return the response in the form of the engine version that the profile imitates."""
+        if response.prepared or self._profile is DEFAULT_PROFILE:
+            return response
+        response.headers["Api-Version"] = format_version(self._profile.api)
+        response.headers["Server"] = f"Docker/{self._profile.engine} (linux)"
+        if not isinstance(response, web.Response) or not response.body or response.status != 200:
+            return response
         if path == "/version":
-            return answer_json(self._profile.adapt_version(json.loads(answer.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+            return build_json_response(self._profile.adapt_version(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
         if path == "/info":
-            return answer_json(self._profile.adapt_info(json.loads(answer.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+            return build_json_response(self._profile.adapt_info(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
         if _SHAPED_PATHS.fullmatch(path):
-            return answer_json(self._profile.adapt_containers(json.loads(answer.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
-        return answer
+            return build_json_response(self._profile.adapt_containers(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+        return response
 
     def _refuse_version(self, api: tuple[int, int]) -> web.Response | None:
         """Refuse a client that is too new or too old for the engine; return None for others."""
         profile = self._profile
         asked_for = f"client version {api[0]}.{api[1]}"
         if api > profile.api:
-            return answer_json(
+            return build_json_response(
                 {"message": f"{asked_for} is too new. Maximum supported API version is {format_version(profile.api)}"},
                 400,
             )
@@ -93,7 +93,7 @@ class DockerApi:
         message += "please upgrade your client to a newer version"
         if profile.api < (1, 44):  # older engines answer this as bare text
             return web.Response(status=400, text=message, headers=ENGINE_HEADERS)
-        return answer_json({"message": message}, 400)
+        return build_json_response({"message": message}, 400)
 
     async def _dispatch_request(self, request: web.BaseRequest, question: WireRequest, path: str) -> web.StreamResponse:
         for method, pattern, handler in self._routes:

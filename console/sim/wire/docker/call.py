@@ -25,20 +25,20 @@ ENGINE_HEADERS = {
 _MAX_QUERY_NUMBER = 86_400.0
 
 
-def answer_json(value: Any, status: int = 200) -> web.Response:
+def build_json_response(value: Any, status: int = 200) -> web.Response:
     """Return a JSON answer, with the newline that Go's encoder adds."""
     body = json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
     return web.Response(status=status, body=body, headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
 
 
-def answer_empty(status: int) -> web.Response:
-    """Return an answer without a body."""
+def build_empty_response(status: int) -> web.Response:
+    """Return a response without a body."""
     return web.Response(status=status, headers=ENGINE_HEADERS)
 
 
 def answer_refusal(error: EngineRefusalError) -> web.Response:
-    """Return the answer for a refusal of the engine."""
-    return answer_json({"message": error.message}, error.status)
+    """Return the response for a refusal of the engine."""
+    return build_json_response({"message": error.message}, error.status)
 
 
 class DockerCall:
@@ -98,6 +98,6 @@ class ApiPart:
     async def answer_when_done(self, op: SimOperation | None, status: int = 204) -> web.Response:
         """Answer when the operation has ended; None, for an operation that was not needed, is 304."""
         if op is None:
-            return answer_empty(304)
+            return build_empty_response(304)
         await self.clock.wait_for(op)
-        return answer_empty(status)
+        return build_empty_response(status)

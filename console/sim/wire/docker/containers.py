@@ -11,7 +11,7 @@ from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 
 from . import body as bodies
-from .call import ApiPart, DockerCall, Route, answer_json
+from .call import ApiPart, DockerCall, Route, build_json_response
 from .create import create_container, find_start_error
 from .filters import filter_containers, parse_filters
 from .output import OutputApi
@@ -50,17 +50,17 @@ class ContainerApi(ApiPart):
         limit = call.read_number("limit")
         if limit and limit > 0:
             containers = filter_containers(self.world, filters, everything=True)[: int(limit)]
-        return answer_json([build_list_entry(self.world, c) for c in containers if self.serves(c.host)])
+        return build_json_response([build_list_entry(self.world, c) for c in containers if self.serves(c.host)])
 
     async def create_container(self, call: DockerCall) -> web.Response:
         """`/containers/create`."""
         container = create_container(self.world, call.wire_request.get_parameter("name"), call.wire_request.body)
         container.host = self.host
-        return answer_json({"Id": container.id, "Warnings": []}, 201)
+        return build_json_response({"Id": container.id, "Warnings": []}, 201)
 
     async def inspect_container(self, call: DockerCall) -> web.Response:
         """`/containers/x/json`."""
-        return answer_json(build_inspection(self.world, self.find_container(call)))
+        return build_json_response(build_inspection(self.world, self.find_container(call)))
 
     async def list_processes(self, call: DockerCall) -> web.Response:
         """`/containers/x/top`."""
@@ -69,7 +69,9 @@ class ContainerApi(ApiPart):
             raise EngineRefusalError(409, f"Container {container.id} is not running")
         words = [*(container.entrypoint or container.image.entrypoint), *(container.command or container.image.command)]
         row = ["root", str(container.pid), str(container.pid - 20), "0", "00:00", "?", "00:00:01", " ".join(words)]
-        return answer_json({"Processes": [row], "Titles": ["UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD"]})
+        return build_json_response(
+            {"Processes": [row], "Titles": ["UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD"]}
+        )
 
     async def kill(self, call: DockerCall) -> web.Response:
         """`/containers/x/kill`."""
@@ -104,7 +106,7 @@ class ContainerApi(ApiPart):
         """`/containers/x/update`."""
         changes = bodies.read_limits(bodies.decode_object(call.wire_request.body), "UpdateConfig")
         await self.clock.wait_for(self.world.calls.update(self.find_container(call), changes))
-        return answer_json({"Warnings": None})
+        return build_json_response({"Warnings": None})
 
     async def remove(self, call: DockerCall) -> web.Response:
         """`DELETE /containers/x`."""

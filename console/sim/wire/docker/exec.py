@@ -9,11 +9,11 @@ from aiohttp import web
 from console.sim.physics.engine.engine import EngineRefusalError
 
 from . import body as bodies
-from .call import ApiPart, DockerCall, Route, answer_empty, answer_json
+from .call import ApiPart, DockerCall, Route, build_empty_response, build_json_response
 from .stream import RawStream, build_frame, wait_until_ended
 
-# Clients that read the answer's head through a buffer lose data that comes in the same packet. The real engine is never
-# so fast, so wait a little of real time.
+# Clients that read the response's head through a buffer lose data that comes in the same packet. The real engine is
+# never so fast, so wait a little of real time.
 UPGRADE_DELAY_S = 0.03
 
 
@@ -31,7 +31,7 @@ class ExecApi(ApiPart):
 
     async def accept_resize(self, _call: DockerCall) -> web.Response:
         """Accept the request without effect: there is no terminal to resize."""
-        return answer_empty(200)
+        return build_empty_response(200)
 
     async def create_exec(self, call: DockerCall) -> web.Response:
         """`/containers/x/exec`."""
@@ -45,7 +45,7 @@ class ExecApi(ApiPart):
             bodies.read_flag(body, "AttachStderr", struct),
             bodies.read_flag(body, "Tty", struct),
         )
-        return answer_json({"Id": execution.id}, 201)
+        return build_json_response({"Id": execution.id}, 201)
 
     async def start_exec(self, call: DockerCall) -> web.StreamResponse:
         """`/exec/x/start`: detached, or with its raw output until it ends."""
@@ -55,7 +55,7 @@ class ExecApi(ApiPart):
         if bodies.read_flag(body, "Detach", "ExecStartCheck") and not upgrade:
             self.world.execs.start(instance, lambda _stream, _text: None)
             self.clock.wake()
-            return answer_empty(200)
+            return build_empty_response(200)
         outputs: list[RawStream] = []
 
         def write(stream: int, text: str) -> None:
@@ -81,7 +81,7 @@ class ExecApi(ApiPart):
     async def inspect_exec(self, call: DockerCall) -> web.Response:
         """`/exec/x/json`."""
         instance = self.world.execs.find_exec(call.path_parts[0])
-        return answer_json(
+        return build_json_response(
             {
                 "ID": instance.id,
                 "Running": instance.running,

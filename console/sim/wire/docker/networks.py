@@ -7,7 +7,7 @@ from aiohttp import web
 from console.sim.physics.engine.engine import EngineRefusalError
 
 from . import body as bodies
-from .call import ApiPart, DockerCall, Route, answer_json
+from .call import ApiPart, DockerCall, Route, build_json_response
 from .filters import has_labels, parse_filters
 from .views import build_image, build_image_entry, build_network, build_volume
 
@@ -41,11 +41,13 @@ class NetworkApi(ApiPart):
             and has_labels(n.labels, filters.get("label", []))
             and (not filters.get("driver") or n.driver in filters["driver"])
         ]
-        return answer_json([build_network(self.world, n, detailed=False) for n in networks])
+        return build_json_response([build_network(self.world, n, detailed=False) for n in networks])
 
     async def inspect_network(self, call: DockerCall) -> web.Response:
         """`/networks/x`."""
-        return answer_json(build_network(self.world, self.world.engine.find_network(call.path_parts[0]), detailed=True))
+        return build_json_response(
+            build_network(self.world, self.world.engine.find_network(call.path_parts[0]), detailed=True)
+        )
 
     async def connect(self, call: DockerCall) -> web.Response:
         """`/networks/x/connect`."""
@@ -67,12 +69,12 @@ class NetworkApi(ApiPart):
 
     async def list_images(self, _call: DockerCall) -> web.Response:
         """`/images/json`."""
-        return answer_json([build_image_entry(self.world, i) for i in self.world.engine.images.values()])
+        return build_json_response([build_image_entry(self.world, i) for i in self.world.engine.images.values()])
 
     async def inspect_image(self, call: DockerCall) -> web.Response:
         """`/images/x/json`."""
         try:
-            return answer_json(build_image(self.world, self.world.engine.find_image(call.path_parts[0])))
+            return build_json_response(build_image(self.world, self.world.engine.find_image(call.path_parts[0])))
         except EngineRefusalError as error:
             raise EngineRefusalError(404, f"no such image: {call.path_parts[0]}: {error.message}") from None
 
@@ -88,4 +90,4 @@ class NetworkApi(ApiPart):
     async def list_volumes(self, _call: DockerCall) -> web.Response:
         """`/volumes`: the volumes that containers mount."""
         names = sorted({n for c in self.world.engine.containers.values() for n in c.volumes.values()})
-        return answer_json({"Volumes": [build_volume(self.world, n) for n in names], "Warnings": None})
+        return build_json_response({"Volumes": [build_volume(self.world, n) for n in names], "Warnings": None})

@@ -13,7 +13,7 @@ from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 
-from .call import ENGINE_HEADERS, ApiPart, DockerCall, Route, answer_empty, answer_json
+from .call import ENGINE_HEADERS, ApiPart, DockerCall, Route, build_empty_response, build_json_response
 from .logs import parse_log_query, stream_logs
 from .stats import build_stats
 from .stream import RawStream, build_frame, wait_until_ended
@@ -44,7 +44,7 @@ class OutputApi(ApiPart):
 
     async def accept_resize(self, _call: DockerCall) -> web.Response:
         """Accept the request without effect: there is no terminal to resize."""
-        return answer_empty(200)
+        return build_empty_response(200)
 
     async def send_logs(self, call: DockerCall) -> web.StreamResponse:
         """`/containers/x/logs`."""
@@ -66,7 +66,7 @@ class OutputApi(ApiPart):
                 await self.clock.sleep(1.0)
                 self.clock.sync()
                 self.world.update_counters()
-            return answer_json(build_stats(self.world, container, before))
+            return build_json_response(build_stats(self.world, container, before))
         response = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
         await response.prepare(call.request)
         before = None

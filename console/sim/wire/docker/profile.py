@@ -1,4 +1,4 @@
-"""The engine versions that the simulated engine can imitate: their API versions, and the differences in their answers.
+"""The engine versions that the simulated engine can imitate: their API versions, and the differences in their responses.
 
 Sources: Docker's API version history (v1.44: the short id is no longer an alias and is in `DNSNames` instead; v1.52:
 the addresses beside `Networks` are removed) and its deprecation list; Podman's Docker-compatible API of 4.x.
@@ -27,48 +27,48 @@ class EngineProfile:
     oldest_api: tuple[int, int]  # the oldest it accepts
     podman: bool = False  # Podman's socket
 
-    def adapt_version(self, answer: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the answer of `GET /version` for this engine."""
+    def adapt_version(self, response: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the response of `GET /version` for this engine."""
         api = format_version(self.api)
         min_version = format_version(self.oldest_api)
-        own_answer = {**answer, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": min_version}
+        own_response = {**response, "Version": self.engine, "ApiVersion": api, "MinAPIVersion": min_version}
         if self.podman:
-            own_answer["Components"] = [
+            own_response["Components"] = [
                 {"Name": "Podman Engine", "Version": self.engine, "Details": {"APIVersion": self.engine}}
             ]
-        return own_answer
+        return own_response
 
-    def adapt_info(self, answer: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the answer of `GET /info` for this engine: Podman invents its identity each time."""
-        return {**answer, "ID": str(uuid.uuid4())} if self.podman else dict(answer)
+    def adapt_info(self, response: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the response of `GET /info` for this engine: Podman invents its identity each time."""
+        return {**response, "ID": str(uuid.uuid4())} if self.podman else dict(response)
 
     def lacks(self, path: str) -> bool:
         """Return whether this engine has no such call: Podman cannot update a container through this API."""
         return self.podman and path.endswith("/update")
 
-    def adapt_containers(self, answer: Any) -> Any:
+    def adapt_containers(self, response: Any) -> Any:
         """Return an inspect or list answer in the form of this engine."""
-        if isinstance(answer, list):
-            return [self.adapt_containers(x) for x in answer]
-        if not isinstance(answer, dict) or "NetworkSettings" not in answer:
-            return answer
-        settings = dict(answer["NetworkSettings"] or {})
+        if isinstance(response, list):
+            return [self.adapt_containers(x) for x in response]
+        if not isinstance(response, dict) or "NetworkSettings" not in response:
+            return response
+        settings = dict(response["NetworkSettings"] or {})
         if self.api >= (1, 44):
-            settings["Networks"] = {n: _name_endpoint(e, answer) for n, e in (settings.get("Networks") or {}).items()}
+            settings["Networks"] = {n: _name_endpoint(e, response) for n, e in (settings.get("Networks") or {}).items()}
         if self.api >= (1, 52):
             settings = {k: v for k, v in settings.items() if k not in _REMOVED_IN_1_52}
-        shaped_answer = {**answer, "NetworkSettings": settings}
+        shaped_response = {**response, "NetworkSettings": settings}
         if (
             self.podman
-            and isinstance(shaped_answer.get("State"), dict)
-            and shaped_answer["State"].get("Status") == "exited"
+            and isinstance(shaped_response.get("State"), dict)
+            and shaped_response["State"].get("Status") == "exited"
         ):
-            shaped_answer["State"] = {**shaped_answer["State"], "Status": "stopped"}
-        return shaped_answer
+            shaped_response["State"] = {**shaped_response["State"], "Status": "stopped"}
+        return shaped_response
 
 
-def _name_endpoint(endpoint: Mapping[str, Any], answer: Mapping[str, Any]) -> dict[str, Any]:
-    short_id = str(answer.get("Id", ""))[:12]
+def _name_endpoint(endpoint: Mapping[str, Any], response: Mapping[str, Any]) -> dict[str, Any]:
+    short_id = str(response.get("Id", ""))[:12]
     aliases = [a for a in endpoint.get("Aliases") or () if a != short_id]
     return {**endpoint, "Aliases": aliases or None, "DNSNames": [*aliases, short_id]}
 

@@ -1,4 +1,4 @@
-"""The engine's answers about itself: ping, version, info and events."""
+"""The engine's responses about itself: ping, version, info and events."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from aiohttp import web
 from console.sim.physics.kernel.kernel import format_rfc3339
 from console.sim.physics.world import World
 
-from .call import ENGINE_HEADERS, ApiPart, DockerCall, Route, answer_json
+from .call import ENGINE_HEADERS, ApiPart, DockerCall, Route, build_json_response
 from .events import parse_timestamp_ns, stream_events
 from .filters import parse_filters
 
@@ -156,12 +156,14 @@ class SystemApi(ApiPart):
 
     async def answer_version(self, _call: DockerCall) -> web.Response:
         """`/version`."""
-        return answer_json(build_version())
+        return build_json_response(build_version())
 
     async def answer_info(self, _call: DockerCall) -> web.Response:
         """`/info`."""
         info = build_info(self.world)
-        return answer_json({**info, "ID": f"{info['ID']}:{self.host}", "Name": self.host} if self.host else info)
+        return build_json_response(
+            {**info, "ID": f"{info['ID']}:{self.host}", "Name": self.host} if self.host else info
+        )
 
     async def send_events(self, call: DockerCall) -> web.StreamResponse:
         """`/events`."""

@@ -1,4 +1,4 @@
-"""The first answers of the simulated API server to `kubectl`: its resources, and the rights of the user."""
+"""The first responses of the simulated API server to `kubectl`: its resources, and the rights of the user."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PERMISSIONS_VERBS = ("get", "list", "create", "patch")
 
 
 def describe_api(path: str) -> dict[str, Any]:
-    """Return the answer to a request for versions, groups or the resources of a group."""
+    """Return the response to a request for versions, groups or the resources of a group."""
     if path == "/api":
         return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}
     if path == "/apis":

@@ -149,7 +149,7 @@ class KubeServer:
                 match = pattern.fullmatch(kube_request.path)
                 if match and method in ("*", kube_request.method):
                     answer = await handler(request, kube_request, tuple(g or "" for g in match.groups()))
-                    if not answer.prepared:  # a pod's own answer has its own date
+                    if not answer.prepared:  # a pod's own response has its own date
                         answer.headers.setdefault(
                             "Date", formatdate(self.state.world.kernel.get_wall_time(), usegmt=True)
                         )

@@ -7,108 +7,108 @@ from typing import Any
 from console.sim.physics.kernel.kernel import format_rfc3339_ns
 from console.sim.physics.pd.schedule import CHECKER_NAMES
 from console.sim.physics.pd.stores import SLOW_STORE_SCHEDULER, StoreMeta, StoreState
-from console.sim.wire.http import WireAnswer, answer_not_found, answer_pretty, normalize_number
+from console.sim.wire.http import WireResponse, answer_not_found, build_pretty_response, normalize_number
 
 from . import admin, views
 from .views import PdCall, PdRoute
 
 
-def find_store(q: PdCall) -> StoreMeta | WireAnswer:
+def find_store(q: PdCall) -> StoreMeta | WireResponse:
     """Return the store in the path, or PD's refusal."""
     if not q.path_parts[0].isdecimal():
-        return answer_pretty(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
+        return build_pretty_response(f'strconv.ParseUint: parsing "{q.path_parts[0]}": invalid syntax', 400)
     meta = q.world.pd.stores.metas.get(int(q.path_parts[0]))
-    return meta or answer_pretty(f"[PD:core:ErrStoreNotFound]store {q.path_parts[0]} not found", 404)
+    return meta or build_pretty_response(f"[PD:core:ErrStoreNotFound]store {q.path_parts[0]} not found", 404)
 
 
-def answer_stores(q: PdCall) -> WireAnswer:
+def answer_stores(q: PdCall) -> WireResponse:
     """`/stores?state=`; tombstones only if they are requested."""
     wanted_states = q.wire_request.query.get("state")
     states = {0, 1}
     if wanted_states:
         if not all(s.isdecimal() for s in wanted_states):
-            return answer_pretty(f'strconv.Atoi: parsing "{wanted_states[0]}": invalid syntax', 400)
+            return build_pretty_response(f'strconv.Atoi: parsing "{wanted_states[0]}": invalid syntax', 400)
         if not all(int(s) in (0, 1, 2) for s in wanted_states):
-            return answer_pretty(f"unknown StoreState: {wanted_states[0]}", 400)
+            return build_pretty_response(f"unknown StoreState: {wanted_states[0]}", 400)
         states = {int(s) for s in wanted_states}
     metas = [m for m in q.world.pd.stores.metas.values() if int(m.state) in states]
-    return answer_pretty(views.build_stores(q.world, metas, q.chance))
+    return build_pretty_response(views.build_stores(q.world, metas, q.chance))
 
 
-def answer_stores_check(q: PdCall) -> WireAnswer:
+def answer_stores_check(q: PdCall) -> WireResponse:
     """`/stores/check?state=`."""
     wanted_states = [s.lower() for s in q.wire_request.query.get("state", [])]
     unknown = next((s for s in q.wire_request.query.get("state", []) if s.lower() not in views.STATE_NAMES), None)
     if unknown is not None:
-        return answer_pretty(f"unknown StoreState: {unknown}", 400)
+        return build_pretty_response(f"unknown StoreState: {unknown}", 400)
     metas = [
         m
         for m in q.world.pd.stores.metas.values()
         if not wanted_states or q.world.pd.stores.get_state_name(m).lower() in wanted_states
     ]
-    return answer_pretty(views.build_stores(q.world, metas, q.chance))
+    return build_pretty_response(views.build_stores(q.world, metas, q.chance))
 
 
-def answer_store(q: PdCall) -> WireAnswer:
+def answer_store(q: PdCall) -> WireResponse:
     """`/store/N`."""
     meta = find_store(q)
-    return meta if isinstance(meta, WireAnswer) else answer_pretty(views.build_store(q.world, meta))
+    return meta if isinstance(meta, WireResponse) else build_pretty_response(views.build_store(q.world, meta))
 
 
-def delete_store(q: PdCall) -> WireAnswer:
+def delete_store(q: PdCall) -> WireResponse:
     """`DELETE /store/N`."""
     meta = find_store(q)
-    if isinstance(meta, WireAnswer):
+    if isinstance(meta, WireResponse):
         return meta
     return admin.remove_store(q.world, meta.id, q.wire_request.get_parameter("force") == "true")
 
 
-def set_store_state(q: PdCall) -> WireAnswer:
+def set_store_state(q: PdCall) -> WireResponse:
     """`POST /store/N/state`."""
     meta = find_store(q)
-    return meta if isinstance(meta, WireAnswer) else admin.set_store_state(q.world, meta.id, q.wire_request)
+    return meta if isinstance(meta, WireResponse) else admin.set_store_state(q.world, meta.id, q.wire_request)
 
 
-def set_store_weight(q: PdCall) -> WireAnswer:
+def set_store_weight(q: PdCall) -> WireResponse:
     """`POST /store/N/weight`."""
     meta = find_store(q)
-    if isinstance(meta, WireAnswer):
+    if isinstance(meta, WireResponse):
         return meta
     weights = admin.parse_body(q.wire_request)
-    if isinstance(weights, WireAnswer):
+    if isinstance(weights, WireResponse):
         return weights
     for name in ("leader", "region"):
         if not isinstance(weights.get(name), int | float) or weights[name] < 0:
-            return answer_pretty(f"bad format {name} weight", 400)
+            return build_pretty_response(f"bad format {name} weight", 400)
     meta.leader_weight = float(weights["leader"])
     meta.region_weight = float(weights["region"])
-    return answer_pretty("The store's weight is updated.")
+    return build_pretty_response("The store's weight is updated.")
 
 
-def answer_limits(q: PdCall) -> WireAnswer:
+def answer_limits(q: PdCall) -> WireResponse:
     """`/stores/limit`."""
     rows = {
         str(m.id): {"add-peer": normalize_number(m.add_limit), "remove-peer": normalize_number(m.remove_limit)}
         for m in q.world.pd.stores.metas.values()
         if m.state is not StoreState.TOMBSTONE
     }
-    return answer_pretty(rows)
+    return build_pretty_response(rows)
 
 
-def answer_progress(q: PdCall) -> WireAnswer:
+def answer_progress(q: PdCall) -> WireResponse:
     """`/stores/progress`."""
     action = q.wire_request.get_parameter("action")
     if not action and not q.wire_request.get_parameter("id"):
-        return answer_pretty("need query parameters", 400)
-    return answer_pretty(f"[PD:progress:ErrProgressNotFound]no progress found for the action: {action}", 404)
+        return build_pretty_response("need query parameters", 400)
+    return build_pretty_response(f"[PD:progress:ErrProgressNotFound]no progress found for the action: {action}", 404)
 
 
-def remove_tombstones(q: PdCall) -> WireAnswer:
+def remove_tombstones(q: PdCall) -> WireResponse:
     """`DELETE /stores/remove-tombstone`."""
     metas = q.world.pd.stores.metas
     for id_ in [m.id for m in metas.values() if m.state is StoreState.TOMBSTONE]:
         del metas[id_]
-    return answer_pretty("Remove tombstone successfully.")
+    return build_pretty_response("Remove tombstone successfully.")
 
 
 def build_schedule_config(q: PdCall) -> dict[str, Any]:
@@ -120,15 +120,15 @@ def build_schedule_config(q: PdCall) -> dict[str, Any]:
     return {**q.world.pd.config.parts["schedule"], "store-limit": limits}
 
 
-def answer_cluster_status(q: PdCall) -> WireAnswer:
+def answer_cluster_status(q: PdCall) -> WireResponse:
     """`/cluster/status`."""
     wall_ns = round(q.world.pd.bootstrapped_wall * 1e9)
-    return answer_pretty(
+    return build_pretty_response(
         {"raft_bootstrap_time": format_rfc3339_ns(wall_ns), "is_initialized": True, "replication_status": ""}
     )
 
 
-def answer_schedulers(q: PdCall) -> WireAnswer:
+def answer_schedulers(q: PdCall) -> WireResponse:
     """`/schedulers?status=`."""
     schedule = q.world.pd.schedule
     status = q.wire_request.get_parameter("status")
@@ -138,16 +138,16 @@ def answer_schedulers(q: PdCall) -> WireAnswer:
     elif status == "disabled":
         names = []
     elif status:
-        return answer_pretty(f"unknown scheduler status: {status}", 400)
-    return answer_pretty(names)
+        return build_pretty_response(f"unknown scheduler status: {status}", 400)
+    return build_pretty_response(names)
 
 
-def answer_diagnostic(q: PdCall) -> WireAnswer:
+def answer_diagnostic(q: PdCall) -> WireResponse:
     """`/schedulers/diagnostic/<name>`."""
     name = q.path_parts[0]
     schedule = q.world.pd.schedule
     if name not in schedule.schedulers:
-        return answer_pretty(f"[PD:scheduler:ErrSchedulerUndiagnosable]scheduler {name} is undiagnosable", 400)
+        return build_pretty_response(f"[PD:scheduler:ErrSchedulerUndiagnosable]scheduler {name} is undiagnosable", 400)
     if schedule.is_paused(name):
         status = "paused"
     elif schedule.operators:
@@ -156,73 +156,77 @@ def answer_diagnostic(q: PdCall) -> WireAnswer:
         status = "normal"
     count = len(q.world.pd.stores.metas)
     summary = f"{count} store(s) StoreScoreDisallowed; " if status == "normal" else ""
-    return answer_pretty(
+    return build_pretty_response(
         {"name": name, "status": status, "summary": summary, "timestamp": int(q.world.kernel.get_wall_time())}
     )
 
 
-def answer_evicted_stores(q: PdCall) -> WireAnswer:
+def answer_evicted_stores(q: PdCall) -> WireResponse:
     """`/scheduler-config/<name>/list` of the two schedulers that evict leaders."""
     schedule = q.world.pd.schedule
     if q.path_parts[0] == SLOW_STORE_SCHEDULER and q.path_parts[0] in schedule.schedulers:
         hold = schedule.slow_hold
         if not hold.is_reported:
-            return answer_pretty({"recovery-duration": hold.settings["recovery-duration"], "evict-stores": None})
-        return answer_pretty({"disabled": False, **hold.settings, "evict-stores": [hold.store] if hold.store else []})
+            return build_pretty_response(
+                {"recovery-duration": hold.settings["recovery-duration"], "evict-stores": None}
+            )
+        return build_pretty_response(
+            {"disabled": False, **hold.settings, "evict-stores": [hold.store] if hold.store else []}
+        )
     if q.path_parts[0] != "evict-leader-scheduler" or not schedule.evicted_stores:
         return answer_not_found()
     ranges = {str(s): [{"start-key": "", "end-key": ""}] for s in sorted(schedule.evicted_stores)}
-    return answer_pretty({"store-id-ranges": ranges, "batch": 3})
+    return build_pretty_response({"store-id-ranges": ranges, "batch": 3})
 
 
-def answer_checker(q: PdCall) -> WireAnswer:
+def answer_checker(q: PdCall) -> WireResponse:
     """`/checker/<name>`."""
     if q.path_parts[0] not in CHECKER_NAMES:
-        return answer_pretty("checker not found", 404)
-    return answer_pretty({"paused": q.world.pd.schedule.is_paused(q.path_parts[0])})
+        return build_pretty_response("checker not found", 404)
+    return build_pretty_response({"paused": q.world.pd.schedule.is_paused(q.path_parts[0])})
 
 
-def set_checker(q: PdCall) -> WireAnswer:
+def set_checker(q: PdCall) -> WireResponse:
     """`POST /checker/<name>`."""
     if q.path_parts[0] not in CHECKER_NAMES:
-        return answer_pretty("checker not found", 404)
+        return build_pretty_response("checker not found", 404)
     return admin.pause_scheduler(q.world, q.path_parts[0], q.wire_request)
 
 
-def split_regions(q: PdCall) -> WireAnswer:
+def split_regions(q: PdCall) -> WireResponse:
     """`POST /regions/split`, with keys in hexadecimal."""
     body = admin.parse_body(q.wire_request)
-    if isinstance(body, WireAnswer):
+    if isinstance(body, WireResponse):
         return body
     keys = body.get("split_keys")
     if not isinstance(keys, list) or not keys:
-        return answer_pretty("split_keys should be provided.", 400)
+        return build_pretty_response("split_keys should be provided.", 400)
     try:
         decoded_keys = {bytes.fromhex(str(key)) for key in keys}
     except ValueError:
-        return answer_pretty("encoding/hex: invalid byte", 400)
+        return build_pretty_response("encoding/hex: invalid byte", 400)
     created_regions = q.world.pd.split_regions(list(decoded_keys))
     split_keys = decoded_keys & {region.start for region in q.world.raft.regions.values()}
-    return answer_pretty(
+    return build_pretty_response(
         {"processed-percentage": 100 * len(split_keys) // len(decoded_keys), "regions-id": created_regions}
     )
 
 
-def scatter_regions(q: PdCall) -> WireAnswer:
+def scatter_regions(q: PdCall) -> WireResponse:
     """`POST /regions/scatter`."""
     body = admin.parse_body(q.wire_request)
-    return body if isinstance(body, WireAnswer) else answer_pretty({"processed-percentage": 100})
+    return body if isinstance(body, WireResponse) else build_pretty_response({"processed-percentage": 100})
 
 
-def answer_members(q: PdCall) -> WireAnswer:
+def answer_members(q: PdCall) -> WireResponse:
     """`/members`."""
-    return answer_pretty(views.build_members(q.world, q.member))
+    return build_pretty_response(views.build_members(q.world, q.member))
 
 
-def answer_leader(q: PdCall) -> WireAnswer:
+def answer_leader(q: PdCall) -> WireResponse:
     """`/leader`."""
     leader = q.world.pd.members.get(q.member.leader or "")
-    return answer_pretty(views.build_member(leader, versions=False) if leader else None)
+    return build_pretty_response(views.build_member(leader, versions=False) if leader else None)
 
 
 _MIDDLEWARE_CONFIG: dict[str, Any] = {
@@ -232,25 +236,25 @@ _MIDDLEWARE_CONFIG: dict[str, Any] = {
 }
 
 
-def answer_middleware(q: PdCall) -> WireAnswer:
+def answer_middleware(q: PdCall) -> WireResponse:
     """`/service-middleware/config`."""
     rate = {**_MIDDLEWARE_CONFIG["rate-limit"], "limiter-config": q.world.pd.rate_limits}
-    return answer_pretty({**_MIDDLEWARE_CONFIG, "rate-limit": rate})
+    return build_pretty_response({**_MIDDLEWARE_CONFIG, "rate-limit": rate})
 
 
-def answer_resolved_timestamp(call: PdCall) -> WireAnswer:
+def answer_resolved_timestamp(call: PdCall) -> WireResponse:
     """Answer with the timestamp below which no store has an open transaction."""
     resolved_ts = call.world.pd.timestamps.find_resolved()
-    return answer_pretty(
+    return build_pretty_response(
         {"is_real_time": True, "min_resolved_ts": resolved_ts, "persist_interval": "1s", "stores_min_resolved_ts": None}
     )
 
 
 def build_fixed_route(value: Any) -> PdRoute:
-    """Build a handler that always gives the same answer."""
-    return lambda _q: answer_pretty(value)
+    """Build a handler that always gives the same response."""
+    return lambda _q: build_pretty_response(value)
 
 
 def build_config_route(part: str) -> PdRoute:
     """Build a handler that shows one section of the configuration."""
-    return lambda q: answer_pretty(q.world.pd.config.parts[part])
+    return lambda q: build_pretty_response(q.world.pd.config.parts[part])

@@ -1,4 +1,4 @@
-"""The answers that every PD member gives by itself, leader or not (docs/facts/tikv.md 1.1)."""
+"""The responses that every PD member gives by itself, leader or not (docs/facts/tikv.md 1.1)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.world import World
-from console.sim.wire.http import WireAnswer, WireRequest, answer_pretty
+from console.sim.wire.http import WireRequest, WireResponse, build_pretty_response
 
 from . import views
 
@@ -23,12 +23,12 @@ def is_local(asked: WireRequest, path: str) -> bool:
     return path in LOCAL_PATHS or (path == "/config" and asked.method == "GET")
 
 
-def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str) -> WireAnswer:
+def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str) -> WireResponse:
     """Answer `/ping /status /version /config /admin/log`. The server answers `/health`, because that takes time."""
     if path == "/ping":
-        return WireAnswer(200, b"")
+        return WireResponse(200, b"")
     if path == "/status":
-        return answer_pretty(
+        return build_pretty_response(
             {
                 "build_ts": BUILD_TIME,
                 "version": f"v{views.PD_VERSION}",
@@ -37,12 +37,12 @@ def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str
             }
         )
     if path == "/version":
-        return answer_pretty(
+        return build_pretty_response(
             {"version": f"v{views.PD_VERSION}", "build_time": BUILD_TIME, "hash": views.GIT_HASH, "branch": "HEAD"}
         )
     if path == "/config":
-        return answer_pretty(build_config(world, member))
-    return answer_pretty("The log level is updated." if asked.method == "POST" else None)
+        return build_pretty_response(build_config(world, member))
+    return build_pretty_response("The log level is updated." if asked.method == "POST" else None)
 
 
 def build_config(world: World, member: PdMember) -> dict[str, Any]:
@@ -84,7 +84,7 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
     }
 
 
-def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireAnswer:
+def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireResponse:
     """`POST /v3/kv/range`: the keys from `key` up to `range_end`. It has PD's temporary configuration, and TiDBs."""
     first, beyond = (base64.b64decode(str(asked.get(name) or "")) for name in ("key", "range_end"))
     ttl_values = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
@@ -93,11 +93,11 @@ def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireAnswer:
     rows = [
         {"key": base64.b64encode(k).decode(), "value": base64.b64encode(v).decode()} for k, v in matching_pairs.items()
     ]
-    answer = {"header": {"cluster_id": str(world.pd.id)}, **({"kvs": rows, "count": str(len(rows))} if rows else {})}
-    return WireAnswer(200, json.dumps(answer, separators=(",", ":")).encode(), "application/json")
+    response = {"header": {"cluster_id": str(world.pd.id)}, **({"kvs": rows, "count": str(len(rows))} if rows else {})}
+    return WireResponse(200, json.dumps(response, separators=(",", ":")).encode(), "application/json")
 
 
-def answer_etcd_status(world: World, member: PdMember) -> WireAnswer:
+def answer_etcd_status(world: World, member: PdMember) -> WireResponse:
     """`POST /v3/maintenance/status`: etcd's view from local memory. Numbers are strings, and zeros are left out."""
     leader = world.pd.members.get(member.etcd_leader or "")
     written_until = world.now if member.hung_since is None else member.hung_since
@@ -119,4 +119,4 @@ def answer_etcd_status(world: World, member: PdMember) -> WireAnswer:
         "dbSizeInUse": "311296",
     }
     kept_fields = {k: v for k, v in view.items() if v is not None}
-    return WireAnswer(200, json.dumps(kept_fields, separators=(",", ":")).encode(), "application/json")
+    return WireResponse(200, json.dumps(kept_fields, separators=(",", ":")).encode(), "application/json")

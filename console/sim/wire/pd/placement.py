@@ -1,11 +1,11 @@
-"""PD's answers about placement: rules, and the labels of stores on which rules depend (words and codes of v8.5.5)."""
+"""PD's responses about placement: rules, and the labels of stores on which rules depend (words and codes of v8.5.5)."""
 
 from __future__ import annotations
 
 import json
 
 from console.sim.physics.pd.stores import StoreMeta
-from console.sim.wire.http import WireAnswer, answer_pretty
+from console.sim.wire.http import WireResponse, build_pretty_response
 
 from .admin import parse_body
 from .handlers import find_store
@@ -15,41 +15,43 @@ PEER_ROLES = ("voter", "leader", "follower", "learner")
 BAD_RULE_PREFIX = "[PD:placement:ErrRuleContent]invalid rule content, "
 
 
-def answer_rules(q: PdCall) -> WireAnswer:
+def answer_rules(q: PdCall) -> WireResponse:
     """`/config/rules`, and the rules of one group."""
     rules = sorted(q.world.pd.config.rules.items())
-    return answer_pretty([rule for (group, _), rule in rules if not q.path_parts or group == q.path_parts[0]])
+    return build_pretty_response([rule for (group, _), rule in rules if not q.path_parts or group == q.path_parts[0]])
 
 
-def answer_rule(q: PdCall) -> WireAnswer:
+def answer_rule(q: PdCall) -> WireResponse:
     """`/config/rule/<group>/<id>`."""
     rule = q.world.pd.config.rules.get((q.path_parts[0], q.path_parts[1]))
-    return answer_pretty(rule) if rule else answer_pretty(None, 404)
+    return build_pretty_response(rule) if rule else build_pretty_response(None, 404)
 
 
-def set_rule(q: PdCall) -> WireAnswer:
+def set_rule(q: PdCall) -> WireResponse:
     """`POST /config/rule`: refused if no store could ever satisfy it."""
     rule = parse_body(q.wire_request)
-    if isinstance(rule, WireAnswer):
+    if isinstance(rule, WireResponse):
         return rule
     group = rule.get("group_id")
     name = rule.get("id")
     count = rule.get("count")
     if not isinstance(group, str) or not group:
-        return answer_pretty(f"{BAD_RULE_PREFIX}group ID should not be empty", 400)
+        return build_pretty_response(f"{BAD_RULE_PREFIX}group ID should not be empty", 400)
     if not isinstance(name, str) or not name:
-        return answer_pretty(f"{BAD_RULE_PREFIX}ID should not be empty", 400)
+        return build_pretty_response(f"{BAD_RULE_PREFIX}ID should not be empty", 400)
     if rule.get("role") not in PEER_ROLES:
-        return answer_pretty(f"{BAD_RULE_PREFIX}invalid role {rule.get('role') or ''}", 400)
+        return build_pretty_response(f"{BAD_RULE_PREFIX}invalid role {rule.get('role') or ''}", 400)
     if not isinstance(count, int) or isinstance(count, bool) or count <= 0:
-        return answer_pretty(f"{BAD_RULE_PREFIX}invalid count {count}", 400)
+        return build_pretty_response(f"{BAD_RULE_PREFIX}invalid count {count}", 400)
     constraints = [c for c in rule.get("label_constraints") or () if isinstance(c, dict)]
     if not any(_is_satisfied(meta, constraints) for meta in q.world.pd.stores.metas.values()):
-        return answer_pretty(f"{BAD_RULE_PREFIX}rule '{name}' from rule group '{group}' can not match any store", 400)
+        return build_pretty_response(
+            f"{BAD_RULE_PREFIX}rule '{name}' from rule group '{group}' can not match any store", 400
+        )
     stored_rule = {"group_id": group, "id": name, "start_key": "", "end_key": "", "is_witness": False, **rule}
     with q.world.kernel.change():
         q.world.pd.config.rules[group, name] = stored_rule
-    return answer_pretty("Update rule successfully.")
+    return build_pretty_response("Update rule successfully.")
 
 
 def _is_satisfied(meta: StoreMeta, constraints: list[dict[str, object]]) -> bool:
@@ -70,41 +72,41 @@ def _is_satisfied(meta: StoreMeta, constraints: list[dict[str, object]]) -> bool
     return True
 
 
-def delete_rule(q: PdCall) -> WireAnswer:
-    """`DELETE /config/rule/<group>/<id>`: the answer is the same for a rule that does not exist."""
+def delete_rule(q: PdCall) -> WireResponse:
+    """`DELETE /config/rule/<group>/<id>`: the response is the same for a rule that does not exist."""
     with q.world.kernel.change():
         q.world.pd.config.rules.pop((q.path_parts[0], q.path_parts[1]), None)
-    return answer_pretty("Delete rule successfully.")
+    return build_pretty_response("Delete rule successfully.")
 
 
-def set_labels(q: PdCall) -> WireAnswer:
+def set_labels(q: PdCall) -> WireResponse:
     """`POST /store/N/label`: other labels remain, unless `force` is set."""
     meta = find_store(q)
     request_body = parse_body(q.wire_request)
-    if isinstance(meta, WireAnswer):
+    if isinstance(meta, WireResponse):
         return meta
-    if isinstance(request_body, WireAnswer):
+    if isinstance(request_body, WireResponse):
         return request_body
     if any(not isinstance(value, str) for value in request_body.values()):
-        return answer_pretty("json: cannot unmarshal number into Go value of type string", 400)
+        return build_pretty_response("json: cannot unmarshal number into Go value of type string", 400)
     with q.world.kernel.change():
         meta.labels = {**({} if "force" in q.wire_request.query else meta.labels), **request_body}
-    return answer_pretty("The store's label is updated.")
+    return build_pretty_response("The store's label is updated.")
 
 
-def delete_label(q: PdCall) -> WireAnswer:
+def delete_label(q: PdCall) -> WireResponse:
     """`DELETE /store/N/label`, with the key as a JSON string in the body."""
     meta = find_store(q)
-    if isinstance(meta, WireAnswer):
+    if isinstance(meta, WireResponse):
         return meta
     try:
         key = json.loads(q.wire_request.body or b"")
     except ValueError:
         key = None
     if not isinstance(key, str):
-        return answer_pretty("json: cannot unmarshal object into Go value of type string", 400)
+        return build_pretty_response("json: cannot unmarshal object into Go value of type string", 400)
     if key not in meta.labels:
-        return answer_pretty(f"the label key {key} does not exist", 500)
+        return build_pretty_response(f"the label key {key} does not exist", 500)
     with q.world.kernel.change():
         meta.labels = {k: v for k, v in meta.labels.items() if k != key}
-    return answer_pretty(f"The label {key} is deleted for store {meta.id}.")
+    return build_pretty_response(f"The label {key} is deleted for store {meta.id}.")

@@ -1,4 +1,4 @@
-"""PD's answers about regions: compact JSON typed as bytes, keys in upper-case hexadecimal."""
+"""PD's responses about regions: compact JSON typed as bytes, keys in upper-case hexadecimal."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.store.service import BYTES_IN, BYTES_OUT
 from console.sim.physics.world import World
 
-# PD's answer for a region that does not exist: 200 and id 0 (docs/facts/tikv.md 1.2).
+# PD's response for a region that does not exist: 200 and id 0 (docs/facts/tikv.md 1.2).
 NO_REGION: dict[str, Any] = {
     "id": 0,
     "start_key": "",

@@ -7,7 +7,7 @@ from random import Random
 
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.world import World
-from console.sim.wire.http import WireAnswer, WireRequest, answer_not_found, answer_pretty, answer_text
+from console.sim.wire.http import WireRequest, WireResponse, answer_not_found, answer_text, build_pretty_response
 
 from . import admin, placement, regions, views
 from . import handlers as at
@@ -28,11 +28,11 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("POST", r"/store/([^/]+)/label", placement.set_labels),
     ("DELETE", r"/store/([^/]+)/label", placement.delete_label),
     ("POST", r"/store/([^/]+)/limit", lambda q: admin.set_limit(q.world, q.wire_request)),
-    ("GET", r"/trend", lambda q: answer_pretty(views.build_trend(q.world))),
+    ("GET", r"/trend", lambda q: build_pretty_response(views.build_trend(q.world))),
     (
         "GET",
         r"/stats/region",
-        lambda q: answer_pretty(views.build_region_stats(q.world, "count" in q.wire_request.query)),
+        lambda q: build_pretty_response(views.build_region_stats(q.world, "count" in q.wire_request.query)),
     ),
     ("GET", r"/members", at.answer_members),
     ("GET", r"/leader", at.answer_leader),
@@ -41,14 +41,14 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     (
         "GET",
         r"/cluster",
-        lambda q: answer_pretty(
+        lambda q: build_pretty_response(
             {"id": q.world.pd.id, "max_peer_count": q.world.pd.config.parts["replication"]["max-replicas"]}
         ),
     ),
     ("GET", r"/cluster/status", at.answer_cluster_status),
     ("GET", r"/min-resolved-ts", at.answer_resolved_timestamp),
     ("GET", r"/regions", at_regions.answer_all_regions),
-    ("GET", r"/regions/count", lambda q: answer_pretty({"count": len(q.world.raft.regions), "regions": None})),
+    ("GET", r"/regions/count", lambda q: build_pretty_response({"count": len(q.world.raft.regions), "regions": None})),
     ("GET", r"/regions/key", at_regions.answer_key_range),
     ("GET", r"/regions/store/([^/]+)", at_regions.answer_store_regions),
     ("GET", r"/regions/check/([^/]+)", at_regions.answer_region_check),
@@ -58,11 +58,11 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("POST", r"/regions/scatter", at.scatter_regions),
     ("GET", r"/region/id/([^/]+)", at_regions.answer_region),
     ("GET", r"/region/key/(.+)", at_regions.answer_region_by_key),
-    ("GET", r"/hotspot/stores", lambda q: answer_pretty(regions.build_hot_stores(q.world))),
+    ("GET", r"/hotspot/stores", lambda q: build_pretty_response(regions.build_hot_stores(q.world))),
     (
         "GET",
         r"/hotspot/regions/(read|write)",
-        lambda q: answer_pretty(regions.build_hot_regions(q.world, q.path_parts[0])),
+        lambda q: build_pretty_response(regions.build_hot_regions(q.world, q.path_parts[0])),
     ),
     ("GET", r"/schedulers", at.answer_schedulers),
     ("POST", r"/schedulers", lambda q: admin.add_scheduler(q.world, q.wire_request)),
@@ -83,11 +83,11 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
     ("GET", r"/operators/([^/]+)", lambda q: admin.answer_operator(q.world, q.path_parts[0])),
     ("DELETE", r"/operators/([^/]+)", lambda q: admin.cancel_operator(q.world, q.path_parts[0])),
     ("POST", r"/config", lambda q: admin.set_config(q.world, q.wire_request)),
-    ("GET", r"/config/schedule", lambda q: answer_pretty(at.build_schedule_config(q))),
+    ("GET", r"/config/schedule", lambda q: build_pretty_response(at.build_schedule_config(q))),
     ("GET", r"/config/replicate", at.build_config_route("replication")),
     ("GET", r"/config/pd-server", at.build_config_route("pd-server")),
     ("GET", r"/config/replication-mode", at.build_config_route("replication-mode")),
-    ("GET", r"/config/cluster-version", lambda q: answer_pretty(q.world.pd.config.parts["cluster-version"])),
+    ("GET", r"/config/cluster-version", lambda q: build_pretty_response(q.world.pd.config.parts["cluster-version"])),
     ("GET", r"/config/rules", placement.answer_rules),
     ("GET", r"/config/rules/group/([^/]+)", placement.answer_rules),
     ("POST", r"/config/rule", placement.set_rule),
@@ -109,7 +109,7 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
 _COMPILED_ROUTES = tuple((method, re.compile(path), route) for method, path, route in _ROUTE_TABLE)
 
 
-def answer_as_leader(world: World, member: PdMember, asked: WireRequest, path: str, chance: Random) -> WireAnswer:
+def answer_as_leader(world: World, member: PdMember, asked: WireRequest, path: str, chance: Random) -> WireResponse:
     """Answer `path` (below /pd/api/v1) as the leader does."""
     path_exists = False
     for method, pattern, route in _COMPILED_ROUTES:

@@ -1,4 +1,4 @@
-"""The port of one PD member: its own answers, the requests that it passes to the leader, and their failures."""
+"""The port of one PD member: its own responses, the requests that it passes to the leader, and their failures."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
 from console.sim.wire.http import (
     BodyTooLongError,
-    WireAnswer,
     WireRequest,
+    WireResponse,
     answer_not_found,
-    answer_pretty,
     answer_text,
+    build_pretty_response,
     build_response,
     read_request,
 )
@@ -31,7 +31,7 @@ from .views import build_health, build_members
 LEADER_WAIT_S = 3.0
 PING_TIMEOUT_S = 3.0
 ETCD_TIMEOUT_S = 10.0
-DEAD_IP_S = (2.0, 3.0)  # tests/records/kill_pd_leader: after the first answers each attempt takes so long
+DEAD_IP_S = (2.0, 3.0)  # tests/records/kill_pd_leader: after the first responses each attempt takes so long
 DEAD_IP_AFTER_S = 2.0
 POLL_PERIOD_S = 0.05
 REDIRECT_FAILED = "[PD:apiutil:ErrRedirect]redirect failed"
@@ -62,19 +62,19 @@ class PdPort:
         wire = draw_wire_delay(self.world.fabric.find_path(None, self.member.container, CLIENT_PORT), self.chance)
         if wire:
             await self.clock.sleep(wire)
-        answer = await self.answer_request(question, request)
+        response = await self.answer_request(question, request)
         await door.wait_until_open(request.transport)
         self.clock.wake()
-        return build_response(answer, self.member.container.read_clock(self.world.kernel))
+        return build_response(response, self.member.container.read_clock(self.world.kernel))
 
-    async def answer_request(self, question: WireRequest, request: web.BaseRequest) -> WireAnswer:
-        """Return the member's answer to a request that has reached it; this takes as long as it would."""
+    async def answer_request(self, question: WireRequest, request: web.BaseRequest) -> WireResponse:
+        """Return the member's response to a request that has reached it; this takes as long as it would."""
         member = self.member
         if member.phase is MemberPhase.STARTING:
             return answer_text(500, "[PD:server:ErrServerNotStarted]server not started")
         if question.path == "/metrics":
             self.world.update_counters()
-            return WireAnswer(
+            return WireResponse(
                 200, render_pd_metrics(self.world, member).encode(), "text/plain; version=0.0.4; charset=utf-8"
             )
         if question.path == "/v3/maintenance/status":
@@ -85,7 +85,9 @@ class PdPort:
             )
         if question.path == "/v3/kv/range":
             request_body = parse_body(question)
-            return request_body if isinstance(request_body, WireAnswer) else answer_etcd_range(self.world, request_body)
+            return (
+                request_body if isinstance(request_body, WireResponse) else answer_etcd_range(self.world, request_body)
+            )
         if question.path.startswith("/pd/api/v2/"):
             return self._answer_v2(question)
         if not question.path.startswith(API_PREFIX + "/"):
@@ -99,22 +101,22 @@ class PdPort:
             return await self._answer_as_follower(path)
         return await self._answer_through_leader(question, path, request)
 
-    def _answer_v2(self, question: WireRequest) -> WireAnswer:
+    def _answer_v2(self, question: WireRequest) -> WireResponse:
         if question.path != "/pd/api/v2/ready":
             return answer_not_found()
         if self.member.leader is None:
             return answer_text(503, "[PD:server:ErrLeaderNil]leader is nil")
         body = b'{"region_loaded":true}' if "verbose" in question.query else b""
-        return WireAnswer(200, body)
+        return WireResponse(200, body)
 
     # -- by itself -------------------------------------------------------------------------------------------------
 
-    async def _answer_health(self) -> WireAnswer:
+    async def _answer_health(self) -> WireResponse:
         """Ping each member in turn, for 3 s at the most; the end of a process is mostly noticed at once."""
         outcomes = []
         for other in sorted(self.world.pd.members.values(), key=lambda m: m.member_id):
             outcomes.append((other, await self._ping_member(other)))
-        return answer_pretty(build_health(outcomes))
+        return build_pretty_response(build_health(outcomes))
 
     async def _ping_member(self, other: PdMember) -> bool:
         remaining_s = PING_TIMEOUT_S
@@ -132,7 +134,7 @@ class PdPort:
             remaining_s -= POLL_PERIOD_S
         return False
 
-    async def _answer_as_follower(self, path: str) -> WireAnswer:
+    async def _answer_as_follower(self, path: str) -> WireResponse:
         """Answer a request with `PD-Allow-follower-handle` from local memory, in which a follower has little."""
         member = self.member
         if path == "/leader":
@@ -140,25 +142,25 @@ class PdPort:
             return (
                 answer_as_leader(self.world, member, _GET_REQUEST, "/leader", self.chance)
                 if leader
-                else answer_pretty(None)
+                else build_pretty_response(None)
             )
         if path == "/members":
             if member.etcd_leader is None:
                 await self.clock.sleep(ETCD_TIMEOUT_S)
                 if member.etcd_leader is None:
-                    return answer_pretty(
+                    return build_pretty_response(
                         "[PD:etcd:ErrEtcdMemberList]etcd member list failed: context deadline exceeded", 503
                     )
-            return answer_pretty(build_members(self.world, member))
+            return build_pretty_response(build_members(self.world, member))
         if path.startswith("/hotspot/"):
             return answer_text(500, PANIC_TEXT)
         if path.startswith("/config/"):
             return answer_as_leader(self.world, member, _GET_REQUEST, path, self.chance)
-        return answer_pretty(NOT_BOOTSTRAPPED, 500)
+        return build_pretty_response(NOT_BOOTSTRAPPED, 500)
 
     # -- through the leader ------------------------------------------------------------------------------------------
 
-    async def _answer_through_leader(self, question: WireRequest, path: str, request: web.BaseRequest) -> WireAnswer:
+    async def _answer_through_leader(self, question: WireRequest, path: str, request: web.BaseRequest) -> WireResponse:
         member = self.member
         if member.leader == member.name:
             return answer_as_leader(self.world, member, question, path, self.chance)
@@ -180,7 +182,7 @@ class PdPort:
 
     async def _redirect_to_leader(
         self, target: PdMember, question: WireRequest, path: str, request: web.BaseRequest
-    ) -> WireAnswer:
+    ) -> WireResponse:
         """Pass the request to the member that is regarded as leader; the proxy has no timeout of its own."""
         turn = target.generation
         while True:

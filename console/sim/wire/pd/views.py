@@ -1,4 +1,4 @@
-"""PD's answers about stores, members and the cluster (docs/facts/tikv.md 1.3; tests/records/pd-api-samples)."""
+"""PD's responses about stores, members and the cluster (docs/facts/tikv.md 1.3; tests/records/pd-api-samples)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from console.sim.physics.pd.config import format_go_duration
 from console.sim.physics.pd.member import PdMember
 from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.physics.world import World
-from console.sim.wire.http import WireAnswer, WireRequest, normalize_number
+from console.sim.wire.http import WireRequest, WireResponse, normalize_number
 
 
 class PdCall:
@@ -28,7 +28,7 @@ class PdCall:
         self.chance = chance
 
 
-PdRoute = Callable[[PdCall], WireAnswer]
+PdRoute = Callable[[PdCall], WireResponse]
 
 
 PD_VERSION = "8.5.5"

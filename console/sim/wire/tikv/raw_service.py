@@ -19,7 +19,7 @@ from grpclib.server import Server, Stream
 from console.boundary.protobuf import build_messages
 from console.sim.physics.network.fabric import draw_wire_delay
 from console.sim.physics.store.numbers import STORE_PORT
-from console.sim.physics.store.raw_data import RawAnswer, RawRequest
+from console.sim.physics.store.raw_data import RawRequest, RawResponse
 from console.sim.physics.store.store import StoreNode
 from console.sim.wire.clock import SimClock
 from console.sim.wire.listener import PortListener
@@ -85,7 +85,7 @@ def _format_checksum(_asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
     return {"checksum": checksum, "total_kvs": len(found)}
 
 
-# For each call: the fields of its `RawRequest`, and those of its answer.
+# For each call: the fields of its `RawRequest`, and those of its response.
 _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[bytes, bytes]], dict[str, Any]]]] = {
     "RawGet": (
         lambda asked: {"start": asked.key, "end": asked.key + b"\0"},
@@ -119,13 +119,13 @@ def parse_request(call: str, asked: Any) -> RawRequest:
     return RawRequest(*route, is_stale=context.stale_read, is_replica_read=context.replica_read, **fields)
 
 
-def format_response(call: str, asked: Any, answer: RawAnswer) -> Any:
+def format_response(call: str, asked: Any, response: RawResponse) -> Any:
     """Return the message that answers a call."""
-    if answer.error is None:
-        fields = _CALLS[call][1](asked, answer.found)
+    if response.error is None:
+        fields = _CALLS[call][1](asked, response.found)
     else:
-        hint = {"leader": {"store_id": answer.leader[0], "id": answer.leader[1]}} if answer.leader else {}
-        fields = {"region_error": {"message": answer.error.replace("_", " "), answer.error.value: hint}}
+        hint = {"leader": {"store_id": response.leader[0], "id": response.leader[1]}} if response.leader else {}
+        fields = {"region_error": {"message": response.error.replace("_", " "), response.error.value: hint}}
     return MESSAGES[f"{call}Response"](**fields)
 
 
@@ -156,7 +156,7 @@ class RawService:
         check_cluster_id(request, self._clock.world.pd.id)
         await stream.send_message(format_response(name, request, await self._serve(parse_request(name, request))))
 
-    async def _serve(self, request: RawRequest) -> RawAnswer:
+    async def _serve(self, request: RawRequest) -> RawResponse:
         """Half of the network's delay passes before the store sees the request, and half after it has answered."""
         clock = self._clock
         world = self._clock.world
@@ -165,11 +165,11 @@ class RawService:
         await clock.sleep(one_way_s)
         clock.sync()
         await self._door.wait_for_opening()
-        answers = asyncio.Queue[RawAnswer]()
-        world.raw.serve(self._node.id, request, answers.put_nowait)
-        if answers.empty():
+        responses = asyncio.Queue[RawResponse]()
+        world.raw.serve(self._node.id, request, responses.put_nowait)
+        if responses.empty():
             clock.wake()
-        answer = await answers.get()
+        response = await responses.get()
         await clock.sleep(one_way_s)
         await self._door.wait_for_opening()
-        return answer
+        return response

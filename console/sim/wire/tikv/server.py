@@ -14,12 +14,12 @@ from console.sim.physics.store.snapshots import DEFAULT_LIMIT, LIMIT_SETTING
 from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.clock import SimClock
-from console.sim.wire.http import BodyTooLongError, WireAnswer, WireRequest, answer_text, build_response, read_request
+from console.sim.wire.http import BodyTooLongError, WireRequest, WireResponse, answer_text, build_response, read_request
 from console.sim.wire.listener import PortListener
 
 from .metrics import render_tikv_metrics
 
-NOT_FOUND = "path not found"  # docs/facts/tikv.md 3.1: the answer of a release build, also for /fail/*
+NOT_FOUND = "path not found"  # docs/facts/tikv.md 3.1: the response of a release build, also for /fail/*
 
 
 class StatusPort:
@@ -44,12 +44,12 @@ class StatusPort:
         delay = draw_wire_delay(path, self.chance) + self.draw_cpu_delay()
         if delay:
             await self.clock.sleep(delay)
-        answer = self.answer_request(question)
+        response = self.answer_request(question)
         await door.wait_until_open(request.transport)
-        return build_response(answer, self._read_date())
+        return build_response(response, self._read_date())
 
     def _read_date(self) -> float:
-        """Return the date of an answer. It never goes back within one process, as TiKV's."""
+        """Return the date of a response. It never goes back within one process, as TiKV's."""
         container = self.node.container
         started_at, last = self._date
         now = container.read_clock(self.world.kernel)
@@ -63,32 +63,32 @@ class StatusPort:
             return 0.0
         return self.chance.uniform(0.0, 0.09)
 
-    def answer_request(self, question: WireRequest) -> WireAnswer:
-        """Return the store's answer to a request that has reached it."""
+    def answer_request(self, question: WireRequest) -> WireResponse:
+        """Return the store's response to a request that has reached it."""
         path = question.path
         method = question.method
         if path == "/status":
-            return WireAnswer(200, b"", "text/plain; charset=utf-8")
+            return WireResponse(200, b"", "text/plain; charset=utf-8")
         if path == "/metrics" and self.world.spec.metrics:
             self.world.update_counters()
             text = render_tikv_metrics(self.world, self.node)
-            return WireAnswer(200, text.encode(), "text/plain; version=0.0.4; charset=utf-8")
+            return WireResponse(200, text.encode(), "text/plain; version=0.0.4; charset=utf-8")
         if path == "/config":
             return self._answer_config(question)
         if path in ("/pause_grpc", "/resume_grpc") and method == "PUT":
             with self.world.kernel.change():
                 self.node.grpc_paused = path == "/pause_grpc"
             self.clock.wake()
-            return WireAnswer(200, b"")
+            return WireResponse(200, b"")
         if path == "/engine_type":
-            return WireAnswer(200, b"raft-kv", "text/plain")
+            return WireResponse(200, b"raft-kv", "text/plain")
         if path == "/log-level" and method == "PUT":
-            return WireAnswer(200, b"")
+            return WireResponse(200, b"")
         if path.startswith("/region/"):
             return self._answer_region(path.removeprefix("/region/"))
         return answer_text(404, NOT_FOUND)
 
-    def _answer_config(self, question: WireRequest) -> WireAnswer:
+    def _answer_config(self, question: WireRequest) -> WireResponse:
         if question.method == "GET":
             return _answer_json(self._build_config())
         if question.method != "POST":
@@ -102,7 +102,7 @@ class StatusPort:
         if not str(changes.get(LIMIT_SETTING, 0)).isdecimal():
             return answer_text(500, "failed to update, error: invalid digit found in string")
         self.node.config.update({str(k): v for k, v in changes.items()})
-        return WireAnswer(200, b"", "text/plain; charset=utf-8")
+        return WireResponse(200, b"", "text/plain; charset=utf-8")
 
     def _build_config(self) -> dict[str, Any]:
         view: dict[str, Any] = {
@@ -139,7 +139,7 @@ class StatusPort:
                 view[section][name] = value
         return view
 
-    def _answer_region(self, text: str) -> WireAnswer:
+    def _answer_region(self, text: str) -> WireResponse:
         region = self.world.raft.regions.get(int(text)) if text.isdecimal() else None
         if region is None or self.node.id not in region.peers:
             return answer_text(404, NOT_FOUND)
@@ -182,5 +182,5 @@ class StatusPort:
         }
 
 
-def _answer_json(value: Any) -> WireAnswer:
-    return WireAnswer(200, json.dumps(value, separators=(",", ":")).encode(), "application/json")
+def _answer_json(value: Any) -> WireResponse:
+    return WireResponse(200, json.dumps(value, separators=(",", ":")).encode(), "application/json")

@@ -19,7 +19,7 @@ from console.boundary.web_api import parse_retry_after
 from console.extras.watch.alerts import delivery
 from console.extras.watch.alerts.alert import Alert, Phase
 from console.extras.watch.alerts.delivery import DeliveryError, check_address, deliver_alert, deliver_report
-from tests.local_http import CLOSE, HANG, LocalAnswer, LocalHttp, serve_http
+from tests.local_http import CLOSE, HANG, LocalHttp, LocalResponse, serve_http
 
 
 def build_alert(phase: Phase = Phase.BEGAN) -> Alert:
@@ -45,15 +45,15 @@ def test_pagerduty_gets_one_incident_with_its_end() -> None:
 @pytest.mark.parametrize(
     ("answer", "wait_s", "final"),
     [
-        (LocalAnswer(429, headers={"Retry-After": "7"}), 7.0, False),
-        (LocalAnswer(500), 0.0, False),
-        (LocalAnswer(400), 0.0, True),
-        (LocalAnswer(CLOSE), 0.0, False),
-        (LocalAnswer(HANG), 0.0, False),
+        (LocalResponse(429, headers={"Retry-After": "7"}), 7.0, False),
+        (LocalResponse(500), 0.0, False),
+        (LocalResponse(400), 0.0, True),
+        (LocalResponse(CLOSE), 0.0, False),
+        (LocalResponse(HANG), 0.0, False),
     ],
     ids=["429", "500", "400", "closes", "hangs"],
 )
-def test_a_side_that_misbehaves_is_said_with_what_to_do(answer: LocalAnswer, wait_s: float, final: bool) -> None:
+def test_a_side_that_misbehaves_is_said_with_what_to_do(answer: LocalResponse, wait_s: float, final: bool) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(f"pagerduty:KEY@{url}", build_alert())
     assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
@@ -77,7 +77,7 @@ def test_everybody_else_is_reached_by_apprise() -> None:
 
 @pytest.mark.parametrize("status", [429, 500, CLOSE, HANG])
 def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
-    with serve_http(LocalHttp(baseline=LocalAnswer(status))) as url, pytest.raises(DeliveryError) as raised:
+    with serve_http(LocalHttp(baseline=LocalResponse(status))) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "?rto=0.3&cto=0.3", build_alert())
     assert not raised.value.final
 
@@ -85,15 +85,15 @@ def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (LocalAnswer(404, "no_service"), 'error=404: "no_service"'),
-        (LocalAnswer(400, {"message": "Invalid blocks"}), 'error=400: {"message": "Invalid blocks"}'),
-        (LocalAnswer(302, headers={"Location": "/login"}), "error=302"),
-        (LocalAnswer(CLOSE), "closed connection without response"),
-        (LocalAnswer(HANG), "read timed out"),
+        (LocalResponse(404, "no_service"), 'error=404: "no_service"'),
+        (LocalResponse(400, {"message": "Invalid blocks"}), 'error=400: {"message": "Invalid blocks"}'),
+        (LocalResponse(302, headers={"Location": "/login"}), "error=302"),
+        (LocalResponse(CLOSE), "closed connection without response"),
+        (LocalResponse(HANG), "read timed out"),
     ],
     ids=["404", "400", "a login page", "closes", "hangs"],
 )
-def test_the_reason_of_a_refusal_is_passed_on(answer: LocalAnswer, said: str) -> None:
+def test_the_reason_of_a_refusal_is_passed_on(answer: LocalResponse, said: str) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "/s3cret-path?rto=0.3", build_alert())
     assert said in str(raised.value)
@@ -124,7 +124,7 @@ def test_an_address_that_takes_no_alert_is_known_before_one_is_due(address: str,
 
 
 def test_a_service_that_has_moved_gets_the_message() -> None:
-    behaviour = LocalHttp(*(LocalAnswer(308, headers={"Location": "/new"}) for _ in range(2)))
+    behaviour = LocalHttp(*(LocalResponse(308, headers={"Location": "/new"}) for _ in range(2)))
     with serve_http(behaviour) as url:
         deliver_alert(url.replace("http://", "json://") + "/old", build_alert())
     assert (behaviour.asked[-1].path.rstrip("/"), behaviour.bodies[-1]["title"]) == ("/new", "kill of tikv1")

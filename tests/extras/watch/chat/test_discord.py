@@ -15,7 +15,7 @@ from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 from tests.ui.fake_session import FakeSession
 
 from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_request
@@ -95,7 +95,7 @@ async def test_what_takes_longer_is_edited_in_later(monkeypatch: pytest.MonkeyPa
             return await search.find(question)
 
     monkeypatch.setattr(FakeSession, "search", SlowSearch())
-    api = LocalHttp(LocalAnswer(429, headers={"Retry-After": "0.1"}), LocalAnswer(200, {}))
+    api = LocalHttp(LocalResponse(429, headers={"Retry-After": "0.1"}), LocalResponse(200, {}))
     with serve_http(api) as url:
         late = LateAnswers(0.01)
         there = Discord(msgspec.structs.replace(DISCORD_SETTINGS, api=url), bench.commands, late)
@@ -109,7 +109,7 @@ async def test_what_takes_longer_is_edited_in_later(monkeypatch: pytest.MonkeyPa
 
 
 def test_the_commands_are_registered_as_they_are() -> None:
-    api = LocalHttp(LocalAnswer(200, [{}] * len(build_commands({}))))
+    api = LocalHttp(LocalResponse(200, [{}] * len(build_commands({}))))
     with serve_http(api) as url:
         assert register_commands(
             msgspec.structs.replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})

@@ -16,7 +16,7 @@ from console.extras.watch.repository_hook import build_webhook
 from console.settings import GitHubSettings
 from console.storage import audit
 from console.storage.database import open_database
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 
 PULL = PullRequest(7, "c0ffee")
 COMMENT_URL = "https://github.com/ann/shop/pull/7#issuecomment-1"
@@ -25,13 +25,13 @@ PATCH = "@@ -1,3 +1,4 @@\n services:\n+    privileged: true\n-    mem_limit: 1g\
 SIGNING_SECRET = "github-signs-with-this"
 
 
-def build_answers(text: str, name: str, comments: list[dict[str, Any]]) -> list[LocalAnswer]:
+def build_answers(text: str, name: str, comments: list[dict[str, Any]]) -> list[LocalResponse]:
     """Return the answers of GitHub to one review: the files, the content, the comments, and the comment's address."""
     return [
-        LocalAnswer(200, [{"filename": name, "status": "modified", "patch": PATCH}, {"filename": "main.go"}]),
-        LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()}),
-        LocalAnswer(200, comments),
-        LocalAnswer(201, {"html_url": COMMENT_URL}),
+        LocalResponse(200, [{"filename": name, "status": "modified", "patch": PATCH}, {"filename": "main.go"}]),
+        LocalResponse(200, {"content": base64.encodebytes(text.encode()).decode()}),
+        LocalResponse(200, comments),
+        LocalResponse(201, {"html_url": COMMENT_URL}),
     ]
 
 
@@ -59,16 +59,16 @@ def test_new_commits_change_the_comment() -> None:
 
 @pytest.mark.thorough
 def test_every_page_is_read_and_a_file_that_fails_is_named() -> None:
-    def build_content(text: str) -> LocalAnswer:
-        return LocalAnswer(200, {"content": base64.encodebytes(text.encode()).decode()})
+    def build_content(text: str) -> LocalResponse:
+        return LocalResponse(200, {"content": base64.encodebytes(text.encode()).decode()})
 
     names = ["package-lock.json", "gone.json", *(f"{n}.json" for n in range(20)), "a/compose.yml", "stack.yml"]
     api = LocalHttp(
-        LocalAnswer(200, [{"filename": "main.go"}] * 100),
-        LocalAnswer(200, [{"filename": name} for name in names]),
+        LocalResponse(200, [{"filename": "main.go"}] * 100),
+        LocalResponse(200, [{"filename": name} for name in names]),
         build_content("services: [\n"),
         build_content(json.dumps({"a": "x" * 800_000})),
-        LocalAnswer(404, {}),
+        LocalResponse(404, {}),
         *[build_content("{}")] * 20,
         *build_answers(COMPOSE_TEXT, "", [])[1:],
     )

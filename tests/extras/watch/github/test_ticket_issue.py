@@ -14,7 +14,7 @@ from console.extras.watch.github.github_api import open_ticket_issue
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database, tickets
 from console.storage.tickets import TicketError
-from tests.local_http import LocalAnswer, LocalHttp, serve_http
+from tests.local_http import LocalHttp, LocalResponse, serve_http
 
 ISSUE_URL = "https://github.com/ann/shop/issues/12"
 
@@ -35,7 +35,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
 
 async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
-    api = LocalHttp(baseline=LocalAnswer(201, {"html_url": ISSUE_URL}))
+    api = LocalHttp(baseline=LocalResponse(201, {"html_url": ISSUE_URL}))
     with serve_http(api) as url:
         settings = GitHubSettings("ann/shop", api=url)
         assert await open_ticket_issue(db, settings, "t1") == ("T1", ISSUE_URL)
@@ -56,7 +56,7 @@ async def test_what_stands_in_the_way_is_said(db: Database, monkeypatch: pytest.
     monkeypatch.setenv("GITHUB_TOKEN", "t0ken-of-github")
     with pytest.raises(TicketError):
         await open_ticket_issue(db, GitHubSettings("ann/shop"), "T9")
-    refusing = LocalHttp(LocalAnswer(403, {"message": "Resource not accessible"}))
+    refusing = LocalHttp(LocalResponse(403, {"message": "Resource not accessible"}))
     with serve_http(refusing) as url, pytest.raises(ApiError, match="not accessible"):
         await open_ticket_issue(db, GitHubSettings("ann/shop", api=url), "T1")
     assert not [e for e in await tickets.list_entries(db, "T1") if e.what == "issue"]

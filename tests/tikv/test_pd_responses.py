@@ -82,7 +82,7 @@ def test_etcd_numbers_are_strings() -> None:
 )
 @pytest.mark.parametrize("body", [[], "x", 3, None])
 def test_another_shape_is_a_bad_answer_not_a_crash(reduce: Any, body: Any) -> None:
-    with pytest.raises((pd.AnswerError, ValueError)):
+    with pytest.raises((pd.ResponseError, ValueError)):
         reduce(body)
 
 

@@ -1,4 +1,4 @@
-"""Reduction of PD's answers about single regions to the form of flight records (docs/facts/tikv.md 1.3)."""
+"""Reduction of PD's responses about single regions to the form of flight records (docs/facts/tikv.md 1.3)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from console.boundary.shapes import read_mapping
 from console.model.finite_number import parse_whole, read_finite
 from console.model.text import clean_line
 
-from .pd_answers import AnswerError, reduce_operators
+from .pd_responses import ResponseError, reduce_operators
 
 HOT_FACTOR = 2.0  # times the average flow: under an even load PD lists every busy region as hot
 _OPERATOR_REGION = re.compile(r"\bregion:(\d{1,18})\(")
@@ -20,7 +20,7 @@ _OPERATOR_REGION = re.compile(r"\bregion:(\d{1,18})\(")
 def reduce_region_rows(body: Any) -> list[dict[str, Any]]:
     """Reduce `/regions/key` or `/regions/check/...` to the first regions. Raises AnswerError."""
     if not isinstance(body, Mapping) or "count" not in body:
-        raise AnswerError("expected a list of regions")
+        raise ResponseError("expected a list of regions")
     return [reduce_region(region) for region in _list_objects(body.get("regions"), caps.MAX_LISTED_REGIONS)]
 
 

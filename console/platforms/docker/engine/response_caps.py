@@ -1,7 +1,7 @@
-"""Size limits for the engine's answers.
+"""Size limits for the engine's responses.
 
-The docker SDK reads every answer to its end and accepts any JSON, so a hook of `requests`, which the SDK uses, checks
-each answer first.
+The docker SDK reads every response to its end and accepts any JSON, so a hook of `requests`, which the SDK uses, checks
+each response first.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def build_response_hook(whole_s: float) -> Any:
     """Return the hook, which raises EngineError.
 
     Args:
-        whole_s: Seconds for a whole answer; `requests` itself limits only the time between two pieces.
+        whole_s: Seconds for a whole response; `requests` itself limits only the time between two pieces.
     """
 
     def check_response(response: Any, *, stream: bool = False, **_: Any) -> None:
@@ -51,10 +51,10 @@ def build_response_hook(whole_s: float) -> Any:
                 response.raw = _CappedStream(response.raw)
                 return
             content = _join_pieces(
-                iter(partial(response.raw.read1, PIECE_BYTES, decode_content=False), b""), caps.ENGINE_ANSWER, whole_s
+                iter(partial(response.raw.read1, PIECE_BYTES, decode_content=False), b""), caps.ENGINE_RESPONSE, whole_s
             )
             if "json" in response.headers.get("content-type", "") and content.strip():
-                json_text.decode_json(content, caps.ENGINE_ANSWER)
+                json_text.decode_json(content, caps.ENGINE_RESPONSE)
         except caps.ExcessError as error:
             response.close()
             raise EngineError(f"an answer of {error}") from error

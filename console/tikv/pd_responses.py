@@ -1,4 +1,4 @@
-"""Reduction of PD's answers to the form of flight records.
+"""Reduction of PD's responses to the form of flight records.
 
 Shapes: PD v8.5.5 HTTP API v1 and etcd's gateway (docs/facts/tikv.md 1.3, 1.4).
 """
@@ -22,19 +22,19 @@ _TTL_PREFIX = b"/config/ttl/"
 MAX_TEMPORARY_LIMITS = 100
 
 
-class AnswerError(ValueError):
-    """An answer in a form that PD does not use."""
+class ResponseError(ValueError):
+    """A response in a form that PD does not use."""
 
 
 def _require_mapping(value: Any) -> Mapping[str, Any]:
     if not isinstance(value, Mapping):
-        raise AnswerError(f"expected an object, got {type(value).__name__}")
+        raise ResponseError(f"expected an object, got {type(value).__name__}")
     return value
 
 
 def _require_list(value: Any) -> list[Any]:
     if not isinstance(value, list):
-        raise AnswerError(f"expected a list, got {type(value).__name__}")
+        raise ResponseError(f"expected a list, got {type(value).__name__}")
     return value
 
 
@@ -43,7 +43,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
     rows = []
     entries = _require_list(_require_mapping(body).get("stores") or [])
     if len(entries) > caps.MAX_STORES:
-        raise AnswerError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} can be followed")
+        raise ResponseError(f"{len(entries):,} stores; at most {caps.MAX_STORES:,} can be followed")
     for item in entries:
         store = _require_mapping(_require_mapping(item).get("store"))
         status = _require_mapping(item.get("status") or {})
@@ -117,12 +117,12 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
 
 def reduce_members(body: Any) -> dict[str, Any]:
     """Reduce `/members` to `{leader, etcd_leader, n, members: {name: URL}}`; `leader` is `{}` during an election."""
-    answer = _require_mapping(body)
-    members = [_require_mapping(m) for m in _require_list(answer.get("members") or [])[: caps.MAX_MEMBERS]]
+    response = _require_mapping(body)
+    members = [_require_mapping(m) for m in _require_list(response.get("members") or [])[: caps.MAX_MEMBERS]]
     return {
-        "leader": _require_mapping(answer.get("leader") or {}).get("name"),
-        "etcd_leader": _require_mapping(answer.get("etcd_leader") or {}).get("name"),
-        "n": len(_require_list(answer.get("members") or [])),
+        "leader": _require_mapping(response.get("leader") or {}).get("name"),
+        "etcd_leader": _require_mapping(response.get("etcd_leader") or {}).get("name"),
+        "n": len(_require_list(response.get("members") or [])),
         "members": {str(m["name"])[:100]: _read_url(m) for m in members if m.get("name")},
     }
 
@@ -145,9 +145,9 @@ def reduce_leader(body: Any) -> dict[str, Any] | None:
 
 def reduce_etcd(body: Any) -> dict[str, Any]:
     """Reduce `/v3/maintenance/status` to `{leader, term, applied}`; its numbers are strings."""
-    answer = _require_mapping(body)
-    status = {"leader": str(answer.get("leader", "")), "term": parse_whole(answer.get("raftTerm")) or 0}
-    if applied_index := parse_whole(answer.get("raftAppliedIndex")):
+    response = _require_mapping(body)
+    status = {"leader": str(response.get("leader", "")), "term": parse_whole(response.get("raftTerm")) or 0}
+    if applied_index := parse_whole(response.get("raftAppliedIndex")):
         status["applied"] = applied_index
     return status
 
@@ -185,9 +185,9 @@ def _read_store_id(peer: Any) -> int | None:
 
 def reduce_regions(body: Any) -> dict[str, Any]:
     """Reduce `/stats/region` to `{count, leaders: {store id: n}}`; `leaders` is None if PD does not give them."""
-    answer = _require_mapping(body)
-    leaders = answer.get("store_leader_count")
-    return {"count": answer.get("count"), "leaders": None if leaders is None else dict(_require_mapping(leaders))}
+    response = _require_mapping(body)
+    leaders = response.get("store_leader_count")
+    return {"count": response.get("count"), "leaders": None if leaders is None else dict(_require_mapping(leaders))}
 
 
 def reduce_operators(body: Any) -> list[str]:
@@ -214,7 +214,7 @@ def build_temporary_limits_query() -> dict[str, str]:
 
 
 def reduce_temporary_limits(body: Any) -> dict[str, float]:
-    """Reduce etcd's answer to `{name: value}`, for numbers of the schedule section."""
+    """Reduce etcd's response to `{name: value}`, for numbers of the schedule section."""
     limits = {}
     for row in _require_list(_require_mapping(body).get("kvs") or [])[:MAX_TEMPORARY_LIMITS]:
         try:
@@ -232,7 +232,7 @@ def build_sql_servers_query() -> dict[str, str]:
 
 
 def reduce_sql_servers(body: Any) -> list[dict[str, Any]]:
-    """Reduce etcd's answer to `[{addr, status_addr, alive}]`. `ADDRESS/info` stays; `ADDRESS/ttl` has a lease."""
+    """Reduce etcd's response to `[{addr, status_addr, alive}]`. `ADDRESS/info` stays; `ADDRESS/ttl` has a lease."""
     values = {}
     for row in map(_require_mapping, _require_list(_require_mapping(body).get("kvs") or [])[: 2 * caps.MAX_STORES]):
         key = base64.b64decode(str(row.get("key"))).removeprefix(SQL_PREFIX).decode(errors="replace")
@@ -276,12 +276,12 @@ def reduce_schedulers(body: Any) -> dict[str, Any]:
     return {"active": [str(x) for x in _require_list(body or [])[:100]]}
 
 
-def reduce_flow(answer: Any) -> dict[int, float]:
+def reduce_flow(response: Any) -> dict[int, float]:
     """Reduce `/hotspot/stores` to requests a second by store id, or to bytes if PD counts no requests.
 
     Empty for any other answer: before a cluster is bootstrapped PD sends a panic (docs/facts/tikv.md 1.2).
     """
-    flows = answer if isinstance(answer, Mapping) else {}
+    flows = response if isinstance(response, Mapping) else {}
     for unit in ("query", "bytes"):
         rates: dict[int, float] = {}
         for kind in ("read", "write"):
@@ -295,9 +295,9 @@ def reduce_flow(answer: Any) -> dict[int, float]:
     return {}
 
 
-def reduce_labels(answer: Any) -> dict[int, dict[str, str]]:
+def reduce_labels(response: Any) -> dict[int, dict[str, str]]:
     """Reduce `/stores` to the labels of each store by its id; empty for any other answer."""
-    rows = answer.get("stores") if isinstance(answer, Mapping) else None
+    rows = response.get("stores") if isinstance(response, Mapping) else None
     labels_by_store: dict[int, dict[str, str]] = {}
     if isinstance(rows, list):
         for row in rows[: caps.MAX_STORES]:
