@@ -361,9 +361,9 @@ def check_settings(settings: Settings, where: str) -> None:
         (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
     )
     _check_abort_conditions(settings.safety.abort_if, where)
-    for ok, sentence in problems:
+    for ok, message in problems:
         if not ok:
-            raise SettingsError(f"{where}: {sentence}")
+            raise SettingsError(f"{where}: {message}")
 
 
 def _is_repository_name(name: str) -> bool:

@@ -113,24 +113,24 @@ class RealCluster:
             return self._http.request(method, url, headers={"Connection": "close"}).raise_for_status()
         return None
 
-    def ask_pd(self, path: str, method: str = "GET") -> object:
+    def request_pd(self, path: str, method: str = "GET") -> object:
         answers = (self.ask(f"{url}/pd/api/v1{path}", method) for url in self.pd_urls.values())
         return next((answer.json() for answer in answers if answer is not None), None)
 
     def find_leader(self) -> str | None:
         """Return PD's leader, once it serves the cluster."""
-        leader = self.ask_pd("/leader")
-        return leader["name"] if leader and self.ask_pd("/stores") else None
+        leader = self.request_pd("/leader")
+        return leader["name"] if leader and self.request_pd("/stores") else None
 
     def is_replicated(self) -> bool:
         """Return whether every region has a voter on each store that is up to date."""
-        regions = (self.ask_pd("/regions") or {}).get("regions") or []
+        regions = (self.request_pd("/regions") or {}).get("regions") or []
         voters = [[peer for peer in region["peers"] if not peer.get("is_learner")] for region in regions]
         is_lagging = any(region.get("pending_peers") or region.get("down_peers") for region in regions)
         return bool(regions) and not is_lagging and all(len(peers) == SERVERS_OF_A_ROLE for peers in voters)
 
     def find_busiest_store(self) -> Server:
-        busiest = max(self.ask_pd("/stores")["stores"], key=lambda row: row["status"].get("leader_count", 0))
+        busiest = max(self.request_pd("/stores")["stores"], key=lambda row: row["status"].get("leader_count", 0))
         return next(store for store in self.stores if f"--addr={busiest['store']['address']}" in store.command)
 
     def wait_for_health(self, server: Server) -> None:
@@ -189,7 +189,7 @@ def run_console(cluster: RealCluster) -> Iterator[None]:
     """Run a console that watches, from the moment at which its own reads are served."""
     home = Path(tempfile.mkdtemp(prefix="console-", dir=cluster.folder))
     environment = {"CHAOS_CONSOLE_HOME": str(home), "CHAOS_CONSOLE_CONFIG": str(cluster.folder / "console.toml")}
-    cluster_id = cluster.ask_pd("/members")["header"]["cluster_id"]
+    cluster_id = cluster.request_pd("/members")["header"]["cluster_id"]
     command = [sys.executable, "-m", "console", "watch", "--local", str(cluster_id)]
     with subprocess.Popen(
         command, env=os.environ | environment, stdout=subprocess.DEVNULL, start_new_session=True
@@ -222,7 +222,7 @@ class Steps:
         self._restart("PD's leader", cluster.members[cluster.find_leader()])
         successor = self._find_follower()
         with self._measure("change PD's leader"):
-            cluster.ask_pd(f"/leader/transfer/{successor}", "POST")
+            cluster.request_pd(f"/leader/transfer/{successor}", "POST")
             wait_until(lambda: cluster.find_leader() == successor, f"the leadership of {successor}")
 
     def describe(self, step: str) -> str:

@@ -21,7 +21,7 @@ CITING_PATHS = (
 )
 MADE_UP = Path(__file__).name  # the texts below cite what is not there
 
-_NEXT_LINE = re.compile(r"\n[ \t]*(?:#+[ \t]?)?(?=\S)")  # a sentence goes on, in a comment or not
+_NEXT_LINE = re.compile(r"\n[ \t]*(?:#+[ \t]?)?(?=\S)")  # a message goes on, in a comment or not
 _SECTION = r"\d+(?:\.\d+)+"
 _ROW_NUMBER = r"\d+(?![\d.]*\d)"
 _ROWS = rf"{_ROW_NUMBER}(?:(?:,\s*|\s+and\s+|-){_ROW_NUMBER})*"

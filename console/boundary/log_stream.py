@@ -31,7 +31,7 @@ class LogStream:
 
     def __init__(self, stream: BinaryIO) -> None:
         self._stream = stream
-        self.gaps: dict[str, None] = {}  # a sentence for each kind of thing that could not be read
+        self.gaps: dict[str, None] = {}  # a message for each kind of thing that could not be read
 
     def read_blocks(self) -> Iterator[bytes]:
         """Yield UTF-8 in blocks that end with a line. Raises OSError, and ValueError for content that is no text."""

@@ -57,7 +57,7 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
         lines = (format_counts(analysis), analysis.reason, f"longest without a write: {state.longest_gap_s:.1f} s")
         click.echo("\n".join(filter(None, (*lines, state.describe_unled(), f"history: {state.history}", state.error))))
         for crash in crashes:
-            click.echo("\n    ".join((crash.summary, *crash.words.excerpt)))
+            click.echo("\n    ".join((crash.summary, *crash.log.excerpt)))
         if crashes:
             click.echo("rejected: keep the log and a copy of the data of each server that crashed")
     if crashes:

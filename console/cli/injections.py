@@ -61,8 +61,8 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     else:
         for r in result.results:
             click.echo(format_outcome(r))
-            for sentence in r.verified:
-                click.echo(f"    {sentence}")
+            for message in r.verified:
+                click.echo(f"    {message}")
         for line in result.swept:
             click.echo(clean_line(line, 600))
         if injection is None and not (

@@ -126,7 +126,7 @@ def to_data(view: View) -> dict[str, Any]:
         "mode": view.mode.value,
         "why_simulated": view.why_simulated or None,
         "level": view.level.value,
-        "state": build_cluster_status(view).state.words,
+        "state": build_cluster_status(view).state.summary,
         "pd": {
             "leader": cluster.leader,
             "members": {n: _describe_member(view, n) for n in sorted(cluster.members, key=natural_sort_key)},

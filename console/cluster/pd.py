@@ -15,7 +15,7 @@ from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster, Member, PdRegion, PdStore, RegionChange, RegionList, Regions, Store
 from console.model.component import Role
 from console.model.component_health import is_stranger
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
@@ -38,28 +38,28 @@ def fold_region_list(cluster: Cluster, obs: Observation) -> Cluster:
     known_regions = {region.id: region for region in before.regions} if is_recent else {}
     read = {r.id: r for row in rows[: caps.MAX_LISTED_REGIONS] if (r := _read_region(read_mapping(row))).id}
     regions = tuple(_add_change(known_regions.get(region.id), region, obs.t) for region in read.values())
-    total = max(parse_whole(body.get("count")) or 0, len(regions))
+    total = max(parse_int(body.get("count")) or 0, len(regions))
     return replace(cluster, region_list=RegionList(obs.t, total, regions, total <= caps.MAX_LISTED_REGIONS))
 
 
 def _read_region(row: Mapping[str, Any]) -> PdRegion:
     return PdRegion(
-        id=parse_whole(row.get("id")) or 0,
+        id=parse_int(row.get("id")) or 0,
         start=str(row.get("start", ""))[: caps.MAX_KEY_DIGITS],
         end=str(row.get("end", ""))[: caps.MAX_KEY_DIGITS],
-        leader=parse_whole(row.get("leader")),
+        leader=parse_int(row.get("leader")),
         voters=_read_stores(row.get("voters")),
         learners=_read_stores(row.get("learners")),
         pending=_read_stores(row.get("pending")),
         down=_read_stores(row.get("down")),
-        size_mb=parse_whole(row.get("size_mb")) or 0,
+        size_mb=parse_int(row.get("size_mb")) or 0,
         is_hot=row.get("hot") is True,
         operator=str(row.get("operator", ""))[:500],
     )
 
 
 def _read_stores(value: Any) -> tuple[int, ...]:
-    ids = map(parse_whole, value[: caps.MAX_PEERS]) if isinstance(value, list) else ()
+    ids = map(parse_int, value[: caps.MAX_PEERS]) if isinstance(value, list) else ()
     return tuple(dict.fromkeys(store for store in ids if store))
 
 
@@ -324,7 +324,7 @@ def _date_heartbeat(before: PdStore | None, beat_ns: int | None, clock: float | 
 
 def _read_network_scores(value: Any) -> dict[int, int]:
     mapping = value if isinstance(value, Mapping) else {}
-    scores = {parse_whole(peer): _read_int(score) for peer, score in islice(mapping.items(), caps.MAX_STORES)}
+    scores = {parse_int(peer): _read_int(score) for peer, score in islice(mapping.items(), caps.MAX_STORES)}
     return {peer: score for peer, score in scores.items() if peer is not None and score is not None}
 
 
@@ -470,7 +470,7 @@ def fold_region_stats(cluster: Cluster, obs: Observation) -> Cluster:
     leaders_by_store = {
         by_id[number]: count
         for store_id, count in count_by_id.items()
-        if (number := parse_whole(store_id)) in by_id and isinstance(count, int)
+        if (number := parse_int(store_id)) in by_id and isinstance(count, int)
     }
     total = _read_int(response.body.get("count"))
     counts = [_read_int(count) or 0 for count in count_by_id.values()]

@@ -23,7 +23,7 @@ from console.model.text import clean_line, join_words, pluralize
 from .search import NO_VALUE, OutOfBudgetError, StepBudget, find_effect, search_contradiction
 
 DEFAULT_BUDGET = 40_000_000  # steps of the search; unique values and sets need none
-MAX_SHOWN_LENGTH = 40  # of a value or a name in a sentence
+MAX_SHOWN_LENGTH = 40  # of a value or a name in a message
 _GET_BEGAN = attrgetter("began")
 MomentWording = Callable[[Collection[float]], dict[float, str]]
 

@@ -49,7 +49,7 @@ def has_sql(instances: Sequence[InstanceFacts]) -> bool:
     return any(c.role is Role.TIDB for c in instances)
 
 
-async def ask_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> CheckPreview:
+async def request_consent(lab: Lab, instances: Sequence[InstanceFacts], writer: str, *, is_raw: bool) -> CheckPreview:
     """Return a preview without rows: the cluster to which the `check` or the `load` may write, or the refusal.
 
     The id is read first, and proved again by the writer, so all that is tested in between holds for that cluster.
@@ -92,7 +92,7 @@ async def _require_writable(lab: Lab, instances: Sequence[InstanceFacts], writer
 async def preview_check(lab: Lab, instances: Sequence[InstanceFacts], request: CheckRequest) -> CheckPreview:
     """Return what a check would do, and why it must not. Changes nothing."""
     ranges = count_ranges(instances)
-    consent = await ask_consent(lab, instances, "check", is_raw=request.is_raw)
+    consent = await request_consent(lab, instances, "check", is_raw=request.is_raw)
     if consent.through_sql:
         return replace(consent, rows=_list_sql_rows([c for c in instances if c.role is Role.TIDB], request))
     reads = (

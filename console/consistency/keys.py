@@ -15,7 +15,7 @@ from console.model.platform import PlatformError
 from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import SCAN_LIMIT, RawClient
-from console.tikv.region_route import ask_region
+from console.tikv.region_route import request_region
 
 SPLIT_DEADLINE_S = 20.0
 RETRY_S = 0.25
@@ -42,11 +42,11 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
     failure = "no answer"
     while read_loop_time() < deadline:
         starts = [format_range_start(part) for part in range(parts + 1)]
-        regions = [await ask_region(pd, key) for key in starts]
+        regions = [await request_region(pd, key) for key in starts]
         missing = [key.hex() for key, region in zip(starts, regions, strict=True) if not region or region.start != key]
         if not missing:
             return
-        response = await cluster.ask_pd(
+        response = await cluster.request_pd(
             "POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S / 2
         )
         failure = "they are still in one region" if response.ok else response.failure
@@ -56,7 +56,7 @@ async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> No
 
 async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
     """Return the stores that lead one of the ranges; None if PD does not tell."""
-    regions = [await ask_region(pd, format_range_start(part)) for part in range(parts)]
+    regions = [await request_region(pd, format_range_start(part)) for part in range(parts)]
     leaders = [region.leader for region in regions if region is not None]
     return set(leaders) if len(leaders) == parts else None
 
@@ -64,21 +64,21 @@ async def list_leaders(pd: PdClient, parts: int) -> set[int] | None:
 async def spread_leaders(pd: PdClient, cluster: ClusterIdentity, parts: int, stores: Sequence[int]) -> None:
     """Ask PD for the next step towards a leader on each store."""
     for part, store in zip(range(parts), cycle(stores)):
-        region = await ask_region(pd, format_range_start(part))
+        region = await request_region(pd, format_range_start(part))
         if region is None or region.leader == store or region.start != format_range_start(part):
             continue
         step: dict[str, object] = {"name": "transfer-leader"}
         if store not in region.peers:
             follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
             step = {"name": "transfer-peer", "from_store_id": follower}
-        await cluster.ask_pd("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
+        await cluster.request_pd("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
 
 
 async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], stores: Sequence[int]) -> None:
     """Ask PD to let the stores lead these regions in turn. It declines where a store has no replica."""
     for region, store in zip(regions, cycle(stores)):
         step = {"name": "transfer-leader", "region_id": region, "to_store_id": store}
-        await cluster.ask_pd("POST", "/operators", step)
+        await cluster.request_pd("POST", "/operators", step)
 
 
 async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> None:

@@ -54,7 +54,7 @@ class _DeclinedError(Exception):
     """A transaction has read that it must not write; `args` is what it found."""
 
 
-async def _ask(connection: Any, statement: str, *values: object) -> Sequence[Sequence[Any]]:
+async def _execute(connection: Any, statement: str, *values: object) -> Sequence[Sequence[Any]]:
     cursor = await connection.cursor()
     await cursor.execute(statement, values or None)
     rows: Sequence[Sequence[Any]] = await cursor.fetchall()
@@ -139,7 +139,7 @@ class SqlClient:
 
         async def read(connection: Any) -> tuple[Any, ...]:
             clause = _STALE_CLAUSE if is_stale else ""
-            rows = await _ask(connection, f"SELECT v FROM {self._kv} {clause} WHERE k = %s", key.decode())
+            rows = await _execute(connection, f"SELECT v FROM {self._kv} {clause} WHERE k = %s", key.decode())
             return (rows[0][0] if rows else None,)
 
         return await self._run(read)
@@ -150,7 +150,10 @@ class SqlClient:
         async def read(connection: Any) -> tuple[Any, ...]:
             statement = f"SELECT k FROM {self._kv} WHERE k >= %s AND k < %s LIMIT %s"
             return (
-                [row[0] for row in await _ask(connection, statement, prefix.decode(), f"{prefix.decode()}~", limit)],
+                [
+                    row[0]
+                    for row in await _execute(connection, statement, prefix.decode(), f"{prefix.decode()}~", limit)
+                ],
             )
 
         return await self._run(read)
@@ -163,7 +166,7 @@ class SqlClient:
         """Write a key if it has the expected value."""
 
         async def write(connection: Any) -> None:
-            rows = await _ask(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
+            rows = await _execute(connection, f"SELECT v FROM {self._kv} WHERE k = %s FOR UPDATE", key.decode())
             first_value = rows[0][0] if rows else None
             if first_value != expected:
                 raise _DeclinedError(first_value)
@@ -173,13 +176,13 @@ class SqlClient:
 
     async def _write(self, connection: Any, key: bytes, value: bytes) -> None:
         statement = f"INSERT INTO {self._kv} VALUES (%s, %s) ON DUPLICATE KEY UPDATE v = VALUES(v)"
-        await _ask(connection, statement, key.decode(), value.decode())
+        await _execute(connection, statement, key.decode(), value.decode())
 
     async def read_balances(self) -> RawResult:
         """Read all accounts in one statement."""
 
         async def read(connection: Any) -> tuple[Any, ...]:
-            rows = await _ask(connection, f"SELECT id, balance FROM {self._bank} LIMIT %s", 2 * ACCOUNTS)
+            rows = await _execute(connection, f"SELECT id, balance FROM {self._bank} LIMIT %s", 2 * ACCOUNTS)
             return ({str(account): int(balance) for account, balance in rows},)
 
         return await self._run(read)
@@ -190,12 +193,12 @@ class SqlClient:
         async def write(connection: Any) -> None:
             balances = {}
             for account in sorted((source, target)):  # in one order for all clients, against deadlocks
-                rows = await _ask(connection, f"SELECT balance FROM {self._bank} WHERE id = %s FOR UPDATE", account)
+                rows = await _execute(connection, f"SELECT balance FROM {self._bank} WHERE id = %s FOR UPDATE", account)
                 balances[account] = rows[0][0] + (amount if account == target else -amount)
             if balances[source] < 0:
                 raise _DeclinedError
             for account, balance in balances.items():
-                await _ask(connection, f"UPDATE {self._bank} SET balance = %s WHERE id = %s", balance, account)
+                await _execute(connection, f"UPDATE {self._bank} SET balance = %s WHERE id = %s", balance, account)
 
         return await self._run(write, commits=True)
 
@@ -220,13 +223,13 @@ class SqlClient:
                 connection = self._idle[name].pop() if self._idle[name] else await self._connect(server)
                 try:
                     if commits:
-                        await _ask(connection, "BEGIN PESSIMISTIC")
+                        await _execute(connection, "BEGIN PESSIMISTIC")
                     result = RawResult(OperationOutcome.DONE, name, await work(connection) or ())
                 except _DeclinedError as declined:
-                    await _ask(connection, "ROLLBACK")
+                    await _execute(connection, "ROLLBACK")
                     result = RawResult(OperationOutcome.NOT_DONE, name, declined.args)
                 if is_committing := commits and result.outcome is OperationOutcome.DONE:
-                    await _ask(connection, "COMMIT")
+                    await _execute(connection, "COMMIT")
             self._idle[name].append(connection)
             connection = None
             return result
@@ -269,7 +272,7 @@ class SqlClient:
 
 
 async def _request_one(connection: Any, statement: str) -> tuple[Any, ...]:
-    return (await _ask(connection, statement),)
+    return (await _execute(connection, statement),)
 
 
 def _read_login(settings: SqlSettings) -> dict[str, Any]:

@@ -22,7 +22,7 @@ WRITING_TICKS = 3  # every client has to write within so many ticks
 _WRITE_CELLS = {cell for function, cell in CELL_BY_FUNCTION.items() if function != "read"}
 
 
-class CheckChapters:
+class ConsistencyChapters:
     """`note_deviation` receives what did not go as the script says."""
 
     def __init__(self, session: Session, stage: DemoStage, note_deviation: Callable[[str], None]) -> None:
@@ -43,7 +43,7 @@ class CheckChapters:
             await self._start_unless_running()
         except RefusedError as refusal:
             self._stage.print_line(f"the data is not checked: {refusal}")
-            self._session.report_act(f"the data is not checked: {refusal}")
+            self._session.report_action(f"the data is not checked: {refusal}")
 
     async def start_check(self, part: ScriptChapter) -> int | None:
         """Start the check; returns an exit code if it is refused."""

@@ -302,7 +302,7 @@ def _play_on_screen(options: Any, script: Script, way: Any) -> int:
         async def play_demo() -> None:
             try:
                 code[0], _ = await play_and_store(session, options.home, script, way(show_line), _report_unsaved)
-                session.report_act("the demo has ended; S saves its card, and q quits and prints it")
+                session.report_action("the demo has ended; S saves its card, and q quits and prints it")
             finally:
                 notes.write_end()
 

@@ -25,7 +25,7 @@ from console.observe.supervised_source import run_meanwhile
 
 from . import captions
 from .captions import AudienceGuess
-from .check_chapters import CheckChapters
+from .check_chapters import ConsistencyChapters
 from .demo_run import DemoEnd
 from .script import ChapterAct, Script, ScriptChapter
 from .stage import DemoAbortedError, DemoStage, PlayOptions, WentBackError
@@ -56,7 +56,7 @@ class GuidedDemo:
         self._options = options
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
-        self._check = CheckChapters(session, self._stage, self._note_deviation)
+        self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._injected: list[int] = []  # chapters whose faults are still injected
         self._has_load = True
         self._explanations: list[str] = []  # the diagnosed faults, in their order
@@ -391,8 +391,8 @@ class GuidedDemo:
         for result in results:
             outcome = f"{result.outcome.value} in {result.seconds:.1f} s"
             self._stage.print_line(f"{result.kind} on {result.component}: {outcome}")
-            for sentence in result.verified:
-                self._stage.print_line(f"    {sentence}")
+            for message in result.verified:
+                self._stage.print_line(f"    {message}")
             if self._guess.requested or self._guess.text:
                 truth = self._guess.compare_with_truth(result.kind, result.component)
                 self._stage.show_caption(truth)
@@ -429,7 +429,7 @@ class GuidedDemo:
         words = {name: f"{each.word} {each.detail}".strip() for name, each in status.unhealthy_components.items()}
         healths = (health for role in SERVER_ROLES for health in evaluate_components(view.cluster, role))
         words |= {health.name: health.why for health in healths if not health.well}
-        return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.words
+        return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.summary
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)

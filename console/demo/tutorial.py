@@ -115,7 +115,7 @@ class Tutorial:
         while self._number < len(TUTORIAL_STEPS) and not self._over.is_set():
             await self._play_step(TUTORIAL_STEPS[self._number])
         self._session.set_chapter(None)
-        self._session.report_act(f"tutorial: {len(self.done_titles)} of {len(TUTORIAL_STEPS)} steps done")
+        self._session.report_action(f"tutorial: {len(self.done_titles)} of {len(TUTORIAL_STEPS)} steps done")
 
     async def _play_step(self, step: TutorialStep) -> None:
         view_before = self._session.view()

@@ -75,7 +75,7 @@ def _is_expected(crash: Crash, self_ends: Sequence[OrderedEnd]) -> bool:
     return any(
         end.component == crash.component
         and end.since <= crash.t <= end.until + MOMENT_S
-        and any(message in crash.words.message for message in end.expected_crashes)
+        and any(message in crash.log.message for message in end.expected_crashes)
         for end in self_ends
     )
 

@@ -125,20 +125,20 @@ class SymptomRow:
     timing: Timing
     shows: Kind  # the kind of cause that it points to
     follows: Kind  # further kinds that can bring it about
-    words: str
+    template: str
 
 
-def _fact(signal: Signal, shows: Kind, words: str) -> SymptomRow:
-    return SymptomRow(EvidenceStrength.FACT, signal, _AS_STATED, shows, _NO_KIND, words)
+def _fact(signal: Signal, shows: Kind, template: str) -> SymptomRow:
+    return SymptomRow(EvidenceStrength.FACT, signal, _AS_STATED, shows, _NO_KIND, template)
 
 
-def _hint(signal: Signal, follows: Kind, words: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
-    return SymptomRow(EvidenceStrength.HINT, signal, timing, _NO_KIND, follows, words)
+def _hint(signal: Signal, follows: Kind, template: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
+    return SymptomRow(EvidenceStrength.HINT, signal, timing, _NO_KIND, follows, template)
 
 
-def _complaint(words: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
+def _complaint(template: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
     return SymptomRow(
-        strength, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {words}"
+        strength, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {template}"
     )
 
 
@@ -318,5 +318,5 @@ def describe_finding(finding: Finding, *, is_past: bool, by_pronoun: bool = Fals
     name = finding.component
     it, its, instance = ("it", "its", f"its {noun}") if by_pronoun else (f"{name}", f"{name}'s", f"{noun} {name}")
     figures = {"value": format_figure(finding.value), "baseline": format_figure(finding.baseline)}
-    template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].words)
+    template = _TENSES_PATTERN.sub(r"\2" if is_past else r"\1", SYMPTOMS[finding.symptom].template)
     return template.format(it=it, its=its, container=instance, other=finding.other, **figures)

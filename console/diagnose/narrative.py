@@ -32,7 +32,7 @@ UNKNOWN_FAULT = FaultWord.UNKNOWN
 FELT_ELSEWHERE = "What clients felt meanwhile is told with another incident."
 MIN_RIVAL_CONFIDENCE = 0.1  # a less likely rival does not count
 MIN_CERTAIN_CONFIDENCE = 0.6  # below this the first sentence says that the name is uncertain
-MAX_NAMED = 3  # components in a sentence
+MAX_NAMED = 3  # components in a message
 MAX_REASONS = 2  # sentences on how the console knows
 # Sentences of their own tell these.
 _DESCRIBED_APART = (
@@ -321,7 +321,7 @@ def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
 
 
 def _describe_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
-    """Return a sentence with the other faults that are plausible; empty if there are none."""
+    """Return a message with the other faults that are plausible; empty if there are none."""
     if best.fault == FaultWord.QUORUM_LOSS or "," in best.component:
         return ""
     plausible = (h for h in rivals if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != FaultWord.UNKNOWN)

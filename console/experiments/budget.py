@@ -31,7 +31,7 @@ def calculate_max_target_seconds(e: Experiment) -> float:
     return e.max_targets * e.duration_s
 
 
-def check_budget(budget: Budget, spent: CampaignSpending, following: Experiment) -> str:
+def find_budget_excess(budget: Budget, spent: CampaignSpending, following: Experiment) -> str:
     """Return why the next run must not begin, with the numbers; empty if it may."""
     name = following.name
     min_s = calculate_min_seconds(following)

@@ -35,8 +35,8 @@ Matrix = dict[str, list[Any]]
 class AxisError(ValueError):
     """An axis that the experiment does not have, or a value that it cannot take; the message is one line."""
 
-    def __init__(self, sentence: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
-        super().__init__(sentence)
+    def __init__(self, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
+        super().__init__(message)
         self.exit_code = exit_code
         self.code = code
 
@@ -116,10 +116,8 @@ class _Validator:
         self.problems: list[FileProblem] = []
         self.known: dict[Path, Experiment | None] = {}
 
-    def add_problem(
-        self, path: str, sentence: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID"
-    ) -> None:
-        self.problems.append(FileProblem(self.document.locate_field(path), path, sentence, exit_code, code))
+    def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
+        self.problems.append(FileProblem(self.document.locate_field(path), path, message, exit_code, code))
 
     def build_campaign(self, digest: str) -> Campaign:
         self._check_fields("", self.data, CAMPAIGN_FIELDS)

@@ -50,7 +50,7 @@ class ToolkitProcess:
 
     async def list_complaints(self) -> list[tuple[str, str]]:
         """Return the library's complaints about the file, each with the path of its field. Raises RuntimeError."""
-        answer = await self._ask_process(
+        answer = await self._request(
             START_TIMEOUT_S, op="check", experiment=self._experiment, variables=self._get_variables()
         )
         return [(clean_line(path, 200), _format_line(message)) for path, message in answer["complaints"]]
@@ -63,7 +63,7 @@ class ToolkitProcess:
         async with self._opening:
             if self._open and self._alive:
                 return ()
-            answer = await self._ask_process(
+            answer = await self._request(
                 START_TIMEOUT_S + DEADLINE_S,
                 op="open",
                 experiment=self._experiment,
@@ -85,7 +85,7 @@ class ToolkitProcess:
         _refuse_missing_command(activity.get("provider"))
         await self.open()
         reference = {"path": path} if path else {"activity": activity}
-        run = await self._ask_process(_get_timeout(activity), op="activity", **reference)
+        run = await self._request(_get_timeout(activity), op="activity", **reference)
         if run.get("status") != "succeeded":
             raise RuntimeError(_format_line(run.get("said")) or "it failed without a message")
         _refuse_errors(activity, run.get("output"))
@@ -105,7 +105,7 @@ class ToolkitProcess:
             return None
         await self.open()
         seconds = sum(_get_timeout(p) + _sum_pauses(p) for p in probes if isinstance(p, Mapping))
-        state = await self._ask_process(seconds, op="hypothesis", sample=asdict(sample), when=when)
+        state = await self._request(seconds, op="hypothesis", sample=asdict(sample), when=when)
         runs = state.get("probes") or []
         results = tuple(_build_result(probe, runs[n] if n < len(runs) else None) for n, probe in enumerate(probes))
         return HypothesisState(bool(state.get("steady_state_met")), results)
@@ -118,13 +118,13 @@ class ToolkitProcess:
         Raises RuntimeError, or its subclass Interrupted.
         """
         await self.open()
-        await self._ask_process(DEADLINE_S, op="control", level=level, scope=scope, path=path, state=state)
+        await self._request(DEADLINE_S, op="control", level=level, scope=scope, path=path, state=state)
 
     async def close(self) -> None:
         """Let the controls clean up, and end the process with all its children."""
         if self._alive:
             with contextlib.suppress(RuntimeError):
-                await self._ask_process(DEADLINE_S / 3, op="close")
+                await self._request(DEADLINE_S / 3, op="close")
         await self._end_process("it was closed")
 
     @property
@@ -134,7 +134,7 @@ class ToolkitProcess:
     def _get_variables(self) -> Mapping[str, Any]:
         return dict(self._runtime.variables)
 
-    async def _ask_process(self, seconds: float, **question: Any) -> Mapping[str, Any]:
+    async def _request(self, seconds: float, **question: Any) -> Mapping[str, Any]:
         process = await self._ensure_started()
         number = next(self._numbers)
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()

@@ -59,7 +59,7 @@ def list_deviations(samples: Sequence[Sample], limits: SteadyStateLimits) -> lis
 
     A measure without any value is one of the reasons: without a baseline there is no experiment.
     """
-    deviations = [sentence for m in measures.SAMPLED_MEASURES if (sentence := m.describe_deviation(samples, limits))]
+    deviations = [message for m in measures.SAMPLED_MEASURES if (message := m.describe_deviation(samples, limits))]
     open_ones = sorted({c for s in samples[-1:] for c in s.deviating})
     return [*deviations, f"an incident is open: {', '.join(open_ones)}"] if open_ones else deviations
 

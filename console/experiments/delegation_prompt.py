@@ -96,7 +96,7 @@ _INFRASTRUCTURE_FAMILIES = ("process", "network", "resource")
 def find_in_sentences(field: str, text: str) -> list[str]:
     """Return the part of each sentence that states a field: injection, abort, expectation or environment."""
     sentences = (s.strip(" -*.!") for s in _SENTENCE_END.split(text[:MAX_TEXT_LENGTH]))
-    matches = (re.match(_PATTERN_BY_FIELD[field], sentence, re.IGNORECASE) for sentence in sentences)
+    matches = (re.match(_PATTERN_BY_FIELD[field], message, re.IGNORECASE) for message in sentences)
     return [match[1] for match in matches if match]
 
 

@@ -86,20 +86,20 @@ def summarize_outage(samples: Sequence[Sample]) -> tuple[float | None, str]:
     outage = measure_outage(samples)
     if outage is None or (all(ops is None for ops in later_ops) and not outage.is_by_reads):
         return None, _describe_unmeasured(samples) if later_ops else ""
-    sentence = ""
+    message = ""
     if round(outage.longest_s) > round(outage.longest_gap_s):
-        sentence = f"The longest outage lasted {outage.longest_s:.0f} s"
+        message = f"The longest outage lasted {outage.longest_s:.0f} s"
         if outage.longest_gap_s >= MIN_OUTAGE_S:
-            sentence += f"; nothing was served for {outage.longest_gap_s:.0f} s at a stretch"
+            message += f"; nothing was served for {outage.longest_gap_s:.0f} s at a stretch"
     elif outage.longest_s >= MIN_OUTAGE_S:
         total = f" at a stretch, {outage.none_s:.0f} s in all" if round(outage.none_s) > round(outage.longest_s) else ""
         subject = "The console's own reads stalled" if outage.is_by_reads else "Nothing was served"
-        sentence = f"{subject} for {outage.longest_s:.0f} s{total}"
+        message = f"{subject} for {outage.longest_s:.0f} s{total}"
         if outage.low_s > 2 * outage.none_s:
-            sentence += f", and less than half of the baseline for {outage.low_s:.0f} s"
+            message += f", and less than half of the baseline for {outage.low_s:.0f} s"
     elif outage.low_s >= MIN_OUTAGE_S:
-        sentence = f"Throughput was below half of the baseline for {outage.low_s:.0f} s"
-    return round(outage.longest_s, 1), sentence
+        message = f"Throughput was below half of the baseline for {outage.low_s:.0f} s"
+    return round(outage.longest_s, 1), message
 
 
 def _describe_unmeasured(samples: Sequence[Sample]) -> str:

@@ -490,7 +490,7 @@ class Execution:
         state.steady_after = state.recovered is not None
         if state.unsteady_after:
             state.unsteady_after += self._describe_open_incidents()
-        sentence = "; ".join(state.unsteady_after) or "steady state is back"
-        self._add_mark("recovered" if state.steady_after else "not recovered", sentence)
+        message = "; ".join(state.unsteady_after) or "steady state is back"
+        self._add_mark("recovered" if state.steady_after else "not recovered", message)
         if experiment.canary and experiment.breaks and not state.unchecked:
             state.canary = await self._context.read_canary()

@@ -15,7 +15,7 @@ from console.model.cluster_level import (
     is_unobservable,
 )
 from console.model.experiment import Sample
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 
 EDGE_SAMPLES = 3  # the fewest whose median is not one odd second
 MAX_RATE_RATIO = 1.25  # between two rates that count as the same
@@ -53,7 +53,7 @@ def _find_baseline_rate(load: Workload) -> float | None:
     if load.by_stores:
         return None
     if load.properties:
-        return parse_whole(load.properties.get("target", ""))
+        return parse_int(load.properties.get("target", ""))
     counters = load.counters
     return counters.count / counters.takes_s if counters.count and counters.takes_s else None
 

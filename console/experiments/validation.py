@@ -187,17 +187,15 @@ class _Validator:
         self.own_block = _convert_quantities(own_block)
         self.runtime, wrong = read_runtime(self.data, asked)
         self.substitution = Substitution(self.data, self.runtime.variables)
-        for path, sentence in wrong:
-            self.add_problem(path, sentence)
+        for path, message in wrong:
+            self.add_problem(path, message)
 
-    def add_problem(
-        self, path: str, sentence: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID"
-    ) -> None:
-        if self.own_block.get(path) == FILL_IN and not sentence.startswith("missing"):
+    def add_problem(self, path: str, message: str, exit_code: ExitCode = ExitCode.USAGE, code: str = "INVALID") -> None:
+        if self.own_block.get(path) == FILL_IN and not message.startswith("missing"):
             return
         is_in_own_block = self.own_path and path.partition("/")[0] in self.own_block
         location = self.document.locate_field(f"{self.own_path}/{path}" if is_in_own_block else path or self.own_path)
-        self.problems.append(FileProblem(location, path or "extensions", sentence, exit_code, code))
+        self.problems.append(FileProblem(location, path or "extensions", message, exit_code, code))
 
     def _find_extension(self) -> tuple[str, Mapping[str, Any]]:
         extensions = self.data.get("extensions")
@@ -350,8 +348,8 @@ class _Validator:
         method = self.data.get("method")
         read_steps = [self._read_step(n, raw) for n, raw in enumerate(method if isinstance(method, list) else ())]
         steps, wrong = load_ramp.mark_peaks(read_steps)
-        for n, sentence in wrong.items():
-            self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", sentence)
+        for n, message in wrong.items():
+            self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", message)
         return tuple(step for step in steps if step is not None)
 
     def _read_step(self, n: int, given: Any, part: str = "method") -> Step | None:
@@ -430,16 +428,16 @@ class _Validator:
                     self.add_problem(
                         f"{at}/params", f"{fault.kind} takes {', '.join(parameters) or 'no parameter'}, as numbers"
                     )
-                elif sentence := parameters[name].check(float(value)):
-                    self.add_problem(f"{at}/params/{name}", sentence)
+                elif message := parameters[name].check(float(value)):
+                    self.add_problem(f"{at}/params/{name}", message)
         duration = _read_quantity(arguments.get("duration"), "s")
         if duration is not None and not (isinstance(duration, (int, float)) and 1 <= duration <= MAX_DURATION_S):
             self.add_problem(f"{at}/duration", f"{duration!r} is not a number of seconds from 1 to {MAX_DURATION_S:g}")
             return None
         target = str(arguments.get("target") or self.own_block.get("target_component") or "")
-        percent, sentence = load_ramp.read_percent(fault.kind, arguments)
-        if sentence:
-            self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", sentence)
+        percent, message = load_ramp.read_percent(fault.kind, arguments)
+        if message:
+            self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", message)
         given_params = params if isinstance(params, dict) else {}
         if percent is not None:
             given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # until the peak is known

@@ -57,8 +57,8 @@ class GuardInput:
 def find_refusal(situation: GuardInput) -> Refusal | None:
     """Return the refusal of the first rule that fails, or None."""
     for code, rule in GUARD_RULES:
-        if sentence := rule(situation):
-            return Refusal(code, sentence)
+        if message := rule(situation):
+            return Refusal(code, message)
     return None
 
 
@@ -179,8 +179,8 @@ def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | 
             return f"{fault.kind} has no parameter {name!r} (it takes: {takes})"
         if not math.isfinite(value):
             return f"{name} is not a number"
-        if sentence := parameters[name].check(value):
-            return sentence
+        if message := parameters[name].check(value):
+            return message
     return None
 
 
@@ -264,10 +264,10 @@ def _check_quorum(situation: GuardInput) -> str | None:
     rounds = [[t] for t in situation.targets] if situation.fault.one_by_one else [situation.targets]
     for targets in rounds:
         for role in VOTING_ROLES:
-            if sentence := _check_majority(situation, targets, role):
-                return sentence
-        if sentence := _check_last_replicas(situation, targets):
-            return sentence
+            if message := _check_majority(situation, targets, role):
+                return message
+        if message := _check_last_replicas(situation, targets):
+            return message
     return None
 
 
@@ -371,8 +371,8 @@ def describe_quorum_effect(situation: GuardInput) -> str:
     if not situation.fault.removes_target or not situation.targets:
         return "no majority is touched"
     # The preview names a lost majority even where the request allows that.
-    if sentence := _check_quorum(replace(situation, allow_quorum_loss=False)):
-        return sentence
+    if message := _check_quorum(replace(situation, allow_quorum_loss=False)):
+        return message
     if situation.fault.one_by_one:
         return "one at a time; the majority holds"
     parts = []

@@ -14,7 +14,7 @@ from typing_extensions import TypedDict, TypeVar
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.model.vocabulary import FaultWord
@@ -153,7 +153,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
     slows_store: ClassVar[bool] = False  # PD may find a store slow; see `slow_store_eviction.py`
     outlives_instance: ClassVar[bool] = False  # the fault outlives its instance, because PD stores it
     writes_to_cluster: ClassVar[bool] = False  # it changes PD, or records, through their API
-    works_everywhere: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
+    is_platform_independent: ClassVar[bool] = False  # it asks no more of a lab than `Lab` declares
     extra_revert_s: ClassVar[float] = 0.0  # that its revert may take beyond the usual deadline
     ends_by_itself: ClassVar[bool] = False  # soon after its time is up, even if no console can reach the platform
 
@@ -295,7 +295,7 @@ async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
     row = await lab.pd_queries.find_store(facts.service)
     if row is None:
         return Check(True, f"PD's state of {facts.service} could not be read, so it was not checked")
-    beat_ns = parse_whole(row["last_heartbeat"])
+    beat_ns = parse_int(row["last_heartbeat"])
     heard_at = beat_ns / 1e9 if beat_ns else None
     signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heard_at)
     if missing := find_missing_sign(signs):
@@ -310,8 +310,8 @@ async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
     if not facts.running or facts.paused or facts.state == "restarting":
         return [Check(False, f"{facts.service} is {facts.state_text}", final=False)]
     checks = [Check(True, f"{facts.service} is running (since {facts.started_at[:19]}Z)")]
-    ok, sentence = await lab.check_health(facts)
-    checks.append(Check(ok, sentence, final=ok))
+    ok, message = await lab.check_health(facts)
+    checks.append(Check(ok, message, final=ok))
     if undo.get("role") == "store" and ok:
         checks.append(await _check_with_pd(lab, facts))
     return checks

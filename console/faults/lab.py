@@ -292,7 +292,7 @@ class Lab(ABC):
         await self.pd.close()
 
     async def check_health(self, instance: InstanceFacts) -> tuple[bool, str]:
-        """Return whether the instance's own health port answers, and a sentence about it.
+        """Return whether the instance's own health port answers, and a message about it.
 
         A port that is not published counts as healthy, and the sentence says that it was not checked.
         """

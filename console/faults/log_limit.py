@@ -12,7 +12,7 @@ from typing import Final
 
 from console.model.component import Role
 from console.model.fault import Injection
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
@@ -130,7 +130,7 @@ async def _read_count(lab: Lab, store: InstanceFacts, is_absent: bool) -> Snapsh
 
 
 async def _read_limit(lab: Lab, store: InstanceFacts) -> int:
-    limit = parse_whole((await read_raft_settings(lab, store)).get(STORE_SETTING))
+    limit = parse_int((await read_raft_settings(lab, store)).get(STORE_SETTING))
     if not limit:
         raise PlatformError(f"{store.service} does not tell its {STORE_SETTING}, so that could not be restored")
     return limit

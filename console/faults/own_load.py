@@ -138,8 +138,8 @@ _SECOND_PROCESS = "a second process of the console's load, which uses at most on
 OWN_LOAD_KINDS: Mapping[str, FaultKind[Any, Any]] = {
     kind.spec.kind: kind
     for kind in (
-        SecondClientKind(FAULTS[FaultWord.OVERLOAD].done_by(f"{_SECOND_PROCESS}, with many threads")),
-        SecondClientKind(FAULTS[FaultWord.HOT_KEYS].done_by(f"{_SECOND_PROCESS}, on one record")),
-        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].done_by("the console's load sends and reports nothing")),
+        SecondClientKind(FAULTS[FaultWord.OVERLOAD].with_mechanism(f"{_SECOND_PROCESS}, with many threads")),
+        SecondClientKind(FAULTS[FaultWord.HOT_KEYS].with_mechanism(f"{_SECOND_PROCESS}, on one record")),
+        OwnLoadKind(FAULTS[FaultWord.CLIENT_PAUSED].with_mechanism("the console's load sends and reports nothing")),
     )
 }

@@ -105,7 +105,7 @@ class SignalHooks:
 class ProcessKind(FaultKind[Lab, ProcessUndo]):
     """The base of these kinds. It has been reverted when its target runs and answers."""
 
-    works_everywhere: ClassVar[bool] = True
+    is_platform_independent: ClassVar[bool] = True
     ends_process: ClassVar[bool] = True
 
     def __init__(self, spec: Fault, platform: str, hooks: SignalHooks | None = None) -> None:
@@ -395,4 +395,4 @@ def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> l
     Args:
         mechanisms: How each is done there, for the preview.
     """
-    return [_CLASS_BY_WORD[word](FAULTS[word].done_by(how), platform) for word, how in mechanisms.items()]
+    return [_CLASS_BY_WORD[word](FAULTS[word].with_mechanism(how), platform) for word, how in mechanisms.items()]

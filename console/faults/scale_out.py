@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.platform import PlatformError
 from console.model.text import pluralize
@@ -156,7 +156,7 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
                 raise PlatformError(f"the new store has not joined within {JOIN_TIMEOUT_S:g} s")
             await asyncio.sleep(POLL_S)
         # The store is there for its replicas. With this weight it leads few regions, but elections ignore weights.
-        await pd_admin.ask(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
+        await pd_admin.request_pd(lab, "POST", f"/store/{store.id}/weight", {"leader": 0, "region": 1})
 
     async def check_effect(self, lab: LabT, undo: JoinUndoT) -> str:
         if (store := await _find_store(lab, await self._identify_store(lab, undo))) is None:
@@ -216,10 +216,12 @@ async def plan_join(lab: Lab, target: InstanceFacts, spec: InjectionSpec, addres
         )
     if any(store.address == address for store in stores):
         raise PlatformError(f"PD has a store at {address} already")
-    members = map(read_mapping, read_list(read_mapping(await pd_admin.ask(lab, "GET", "/members")).get("members")))
+    members = map(
+        read_mapping, read_list(read_mapping(await pd_admin.request_pd(lab, "GET", "/members")).get("members"))
+    )
     endpoints = [str(url).rpartition("://")[2] for member in members for url in read_list(member.get("client_urls"))]
     labels = (await lab.pd_queries.read_store_labels()).get(target.service, {})
-    replication = read_mapping(await pd_admin.ask(lab, "GET", "/config/replicate"))
+    replication = read_mapping(await pd_admin.request_pd(lab, "GET", "/config/replicate"))
     # With this setting PD refuses a store that has any label beyond the location labels.
     if str(replication.get("strictly-match-label")).lower() != "true":
         labels = {**labels, STORE_LABEL: spec.id}
@@ -264,14 +266,14 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
         return
     if store.state != TOMBSTONE_STATE:
         if store.state not in LEAVING_STATES:
-            await pd_admin.ask(lab, "DELETE", f"/store/{store.id}")
+            await pd_admin.request_pd(lab, "DELETE", f"/store/{store.id}")
         if store.replicas:
             raise RevertUnderWayError(f"store {store.id} still holds {pluralize(store.replicas, 'replica')}")
         raise RevertUnderWayError(f"store {store.id} is empty, and PD has not made it a tombstone yet")
     await asyncio.sleep(NOTICE_S)
     await stop()
     if all(other.id == store.id for other in await _list_stores(lab) if other.state == TOMBSTONE_STATE):
-        await pd_admin.ask(lab, "DELETE", "/stores/remove-tombstone")
+        await pd_admin.request_pd(lab, "DELETE", "/stores/remove-tombstone")
 
 
 def _describe_departure(undo: JoinUndo, tombstone: ListedStore | None) -> str:
@@ -287,7 +289,7 @@ async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
 
 async def _list_stores(lab: Lab) -> list[ListedStore]:
     """Return all of PD's stores, tombstones too. Raises PlatformError: no response must never pass for an empty list."""
-    body = read_mapping(await pd_admin.ask(lab, "GET", "/stores?state=0&state=1&state=2"))
+    body = read_mapping(await pd_admin.request_pd(lab, "GET", "/stores?state=0&state=1&state=2"))
     stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:
         raise PlatformError("PD lists no store at all", retryable=True)
@@ -298,14 +300,14 @@ def _parse_store(row: Mapping[str, Any]) -> ListedStore:
     store = read_mapping(row.get("store"))
     labels = map(read_mapping, read_list(store.get("labels")))
     return ListedStore(
-        id=parse_whole(store.get("id")) or 0,
+        id=parse_int(store.get("id")) or 0,
         address=str(store.get("address")),
         state=str(store.get("state_name")),
-        replicas=parse_whole(read_mapping(row.get("status")).get("region_count")) or 0,
+        replicas=parse_int(read_mapping(row.get("status")).get("region_count")) or 0,
         injection=next((str(label.get("value")) for label in labels if label.get("key") == STORE_LABEL), ""),
-        started_s=parse_whole(store.get("start_timestamp")) or 0,
+        started_s=parse_int(store.get("start_timestamp")) or 0,
     )
 
 
 async def _read_limits(lab: Lab) -> Mapping[str, Any]:
-    return read_mapping(await pd_admin.ask(lab, "GET", "/stores/limit"))
+    return read_mapping(await pd_admin.request_pd(lab, "GET", "/stores/limit"))

@@ -17,7 +17,7 @@ from .component_health import (
     list_silent,
 )
 from .consistency import CHECKED_COMPONENT
-from .finite_number import parse_whole
+from .finite_number import parse_int
 from .health_problems import HealthProblem, find_health_problems
 from .incident import Incident
 from .vocabulary import Symptom
@@ -58,7 +58,7 @@ def _describe_client(cluster: Cluster) -> str:
         return "the client has not reported an operation yet"
     if load.finished or load.counters.is_loading:
         total = load.properties.get("recordcount", "")
-        of = f" of {total_count:,}" if (total_count := parse_whole(total)) else ""
+        of = f" of {total_count:,}" if (total_count := parse_int(total)) else ""
         return f"{LOADING_WORDS}: {load.counters.count:,}{of} records"
     latest = load.intervals[-WORKING_INTERVALS:]
     is_working = len(latest) == WORKING_INTERVALS and all(i.count and not i.errors for i in latest)

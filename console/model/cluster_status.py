@@ -61,7 +61,7 @@ class State:
     """The one state of the cluster."""
 
     impact: Impact
-    words: str  # such as `a store lost` or `clients stalled for 9 s`
+    summary: str  # such as `a store lost` or `clients stalled for 9 s`
 
 
 @dataclass(frozen=True, slots=True)

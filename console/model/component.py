@@ -7,13 +7,13 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from .finite_number import parse_whole
+from .finite_number import parse_int
 
 
 class RoleTraits(NamedTuple):
     """How the components of a role are recognised and probed (for TiKV and PD: docs/facts/tikv.md 1.1, 3.1)."""
 
-    title: str = "component"  # one of them in a sentence
+    title: str = "component"  # one of them in a message
     family: str = ""  # `pd` stands for the names pd, pd0 and pd-0, for the image, and for the operator's pod label
     programs: tuple[str, ...] = ()
     port: int = 0  # of HTTP; a role with a port is a server, which is probed there at `path`
@@ -76,5 +76,5 @@ ROLE_BY_CLIENT_PORT = {role.traits.client_port: role for role in Role if role.tr
 @lru_cache(maxsize=4096)
 def natural_sort_key(name: str) -> tuple[tuple[int, int | str], ...]:
     """Return a sort key that puts tikv2 before tikv10."""
-    parts = ((part, parse_whole(part)) for part in re.split(r"(\d+)", name) if part)
+    parts = ((part, parse_int(part)) for part in re.split(r"(\d+)", name) if part)
     return tuple((1, part) if number is None else (0, number) for part, number in parts)

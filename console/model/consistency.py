@@ -73,7 +73,7 @@ class Verdict(StrEnum):
 
 
 class Analysis(Struct, frozen=True):
-    """A verdict with its reason in a sentence."""
+    """A verdict with its reason in a message."""
 
     verdict: Verdict = Verdict.NOT_TESTED
     reason: str = ""

@@ -45,19 +45,19 @@ class Crash(Struct, frozen=True):
 
     component: str
     t: float  # of the end, on the session's clock
-    words: CrashLog
+    log: CrashLog
 
     @property
     def summary(self) -> str:
         """The crash in one line."""
-        return f"{self.component} crashed: {self.words.summary}"
+        return f"{self.component} crashed: {self.log.summary}"
 
     def to_data(self, zero: float = 0.0) -> dict[str, object]:
         """Return the crash for JSON, with its time counted from `zero`."""
         return {
             "component": self.component,
             "t": round(self.t - zero, 1),
-            "message": self.words.message,
-            "place": self.words.place,
-            "excerpt": list(self.words.excerpt),
+            "message": self.log.message,
+            "place": self.log.place,
+            "excerpt": list(self.log.excerpt),
         }

@@ -23,7 +23,7 @@ class DiagnosisStatus(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class SuggestedAction:
     """A command that the advisor proposes: `line` as typed after `:`, and `why` it would help."""
 
     line: str
@@ -49,7 +49,7 @@ class Advice:
     status: DiagnosisStatus = DiagnosisStatus.STREAMING
     text: str = ""  # Markdown
     sources: tuple[str, ...] = ()  # where its facts come from
-    proposals: tuple[Proposal, ...] = ()
+    proposals: tuple[SuggestedAction, ...] = ()
     note: str = ""  # what in it is doubtful, or what a model would add
     error: str = ""  # one line, if it failed
     tokens_in: int = 0

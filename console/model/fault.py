@@ -86,7 +86,7 @@ class Fault:
         """The first clause of the help, which says what the fault does."""
         return self.help.partition(". ")[0].partition("; ")[0].removesuffix(".")
 
-    def done_by(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
+    def with_mechanism(self, mechanism: str, *, signs: str = "", about: str = "") -> Fault:
         """Return the fault as a platform causes it, with its own signs and help where the catalogue's do not hold."""
         return replace(self, mechanism=mechanism, signature=signs or self.signature, help=about or self.help)
 

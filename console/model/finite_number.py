@@ -29,7 +29,7 @@ def parse_decimal(text: str) -> float:
     return number
 
 
-def parse_whole(text: object) -> int | None:
+def parse_int(text: object) -> int | None:
     """Return the whole number that a text of decimal digits means, or that the value is; None for anything else.
 
     `str.isdigit` is no sufficient check before `int`: it accepts ² and ① too, and texts of thousands of digits."""

@@ -173,7 +173,7 @@ def list_unlisted(cluster: Cluster, role: Role) -> set[str]:
 
 
 def describe_unlisted(cluster: Cluster, role: Role) -> str:
-    """Return a sentence on the stores or members that PD lists and the platform does not; empty if there are none."""
+    """Return a message on the stores or members that PD lists and the platform does not; empty if there are none."""
     if not (unlisted_components := list_unlisted(cluster, role)):
         return ""
     total = len(_list_pd_voters(cluster, role))

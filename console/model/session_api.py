@@ -294,7 +294,7 @@ class SessionApi(Capabilities, Protocol):
     def watch_regions(self, is_watching: bool) -> None:
         """Begin or end to watch the regions, in pairs of calls; PD is asked for them while anybody does."""
 
-    def set_reading(self, is_wanted: bool) -> str:
+    def set_own_reads(self, is_wanted: bool) -> str:
         """Start or stop the console's own reads, and return one line of reply."""
 
     @property

@@ -18,7 +18,7 @@ from console.tikv.pd_responses import (
     reduce_config,
     reduce_count,
     reduce_etcd,
-    reduce_evicting,
+    reduce_evict_leader_config,
     reduce_health,
     reduce_leader,
     reduce_members,
@@ -89,7 +89,7 @@ SLOW_POLLS = (
     PdPoll(
         "config/evicting",
         f"{PD_API}/scheduler-config/evict-leader-scheduler/list",
-        reduce_evicting,
+        reduce_evict_leader_config,
         absent={"stores": []},
     ),
     PdPoll(

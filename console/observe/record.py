@@ -121,7 +121,7 @@ class FlightRecord:
     path: Path
     header: dict[str, Any] = field(default_factory=dict)
     observations: Sequence[Observation] = ()
-    skipped: list[str] = field(default_factory=list)  # a sentence on each of the first skipped lines
+    skipped: list[str] = field(default_factory=list)  # a message on each of the first skipped lines
     bad_lines: int = 0
 
     @property

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from console.consistency.config import CheckConfig, ClientProcess
-from console.consistency.consent import ask_consent, count_ranges
+from console.consistency.consent import count_ranges, request_consent
 from console.faults.lab import Lab
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
@@ -44,7 +44,7 @@ async def preview_load(
     lab: Lab, instances: Sequence[InstanceFacts], workload: str, rate: int, *, is_raw: bool
 ) -> CheckPreview:
     """Return what a load would do, and why it must not. Changes nothing."""
-    consent = await ask_consent(lab, instances, "load", is_raw=is_raw)
+    consent = await request_consent(lab, instances, "load", is_raw=is_raw)
     if consent.through_sql:
         place = f"rows of a new database {DATABASE_PREFIX}…, by SQL"
     else:

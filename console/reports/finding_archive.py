@@ -114,7 +114,7 @@ def build_summary(run: Run, command: str, evidence: Evidence) -> str:
         "",
     ]
     for crash in run.crashes[:1]:
-        lines += [*(f"    {clean_line(line)}" for line in crash.words.excerpt), ""]
+        lines += [*(f"    {clean_line(line)}" for line in crash.log.excerpt), ""]
     lines += ["## What was expected", "", _escape(run.experiment.hypothesis), "", "## Versions", ""]
     lines += format_table_head("server", "version")
     lines += [

@@ -154,8 +154,8 @@ def _build_crashes(run: Run) -> list[str]:
     lines = ["## Crashes", ""]
     for crash in run.crashes[:MAX_ROWS]:
         lines += [f"At {crash.t - run.start:.1f} s, {_escape_text(crash.summary)}", ""]
-        if crash.words.excerpt:
-            lines += [f"    {clean_line(line)}" for line in crash.words.excerpt]
+        if crash.log.excerpt:
+            lines += [f"    {clean_line(line)}" for line in crash.log.excerpt]
             lines.append("")
     return lines
 
@@ -226,8 +226,8 @@ def _build_execution(run: Run) -> list[str]:
 
 
 def _format_sentence(text: str) -> str:
-    sentence = _escape_text(text).rstrip(".")
-    return f"{sentence[:1].upper()}{sentence[1:]}."
+    message = _escape_text(text).rstrip(".")
+    return f"{message[:1].upper()}{message[1:]}."
 
 
 def _build_results(run: Run) -> list[str]:

@@ -130,8 +130,8 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "warn"))
             return
         self._report_sweep(session, swept)
-        for sentence in unusual:
-            text = f"{sentence}: either no fault, or one that the damaged journal has lost"
+        for message in unusual:
+            text = f"{message}: either no fault, or one that the damaged journal has lost"
             session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def keep_sweeping(self, session: SupervisedSession) -> None:
@@ -148,8 +148,8 @@ class LabSupervisor:
             self._report_sweep(session, swept)
 
     def _report_sweep(self, session: SupervisedSession, swept: Sweep) -> None:
-        for sentence, failed in describe_sweep(swept):
-            session.emit(Noted(session.now(), "revert", sentence, "bad" if failed else "warn"))
+        for message, failed in describe_sweep(swept):
+            session.emit(Noted(session.now(), "revert", message, "bad" if failed else "warn"))
 
     async def run(self, session: SupervisedSession) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""

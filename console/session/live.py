@@ -252,7 +252,7 @@ class Session:
         """Begin or end to watch the regions; PD is asked for them while anybody does."""
         self.sources.watch_regions(is_watching)
 
-    def set_reading(self, is_wanted: bool) -> str:
+    def set_own_reads(self, is_wanted: bool) -> str:
         """Start or stop the console's own reads, and return one line of reply."""
         self.reading.set_wanted(is_wanted)
         reply = f"the console's own reads are {'on' if is_wanted else 'off'}"
@@ -406,13 +406,13 @@ class Session:
 
     def note(self, text: str) -> None:
         """Add the operator's note to the timeline and to the audit log."""
-        self.report_act(text)
+        self.report_action(text)
         if self.resources.actor is not None:
             self.tasks.start(
                 f"note {self.changes.version}", self.resources.actor.record_action("note", text=clean_line(text))
             )
 
-    def report_act(self, text: str) -> None:
+    def report_action(self, text: str) -> None:
         """Add to the timeline, and only there, what is done in the operator's name."""
         self.emit(Noted(self.now(), "operator", text, "act"))
 

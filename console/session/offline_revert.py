@@ -198,8 +198,8 @@ async def _sweep_labs(db: Database, project: str | None, reverts: RevertReport) 
                 targets = {t.container_id for i in live for t in i.targets}
                 platform = get_platform(lab)
                 messages = describe_sweep(await platform.sweep(lab, {i.id for i in live}, targets))
-                for sentence, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
-                    (reverts.failed if failed else reverts.swept).append(f"{known.project}: {sentence}")
+                for message, failed in (*messages, *await remove_abandoned_keys(lab, db, _load_settings(reverts))):
+                    (reverts.failed if failed else reverts.swept).append(f"{known.project}: {message}")
                 if has_damages:
                     reverts.damages += [f"{known.project}: {text}" for text in await platform.find_drift(lab)]
         except (PlatformError, TlsError) as error:

@@ -369,16 +369,16 @@ class Operations:
         try:
             generators = [c.service for c in await self.actor.lab.list_instances() if c.role is Role.LOAD]
             if not generators:
-                sentence = await self._set_own_load(on, request or LoadRequest())
+                message = await self._set_own_load(on, request or LoadRequest())
             elif request is None:
-                sentence = await self.actor.set_load(on)
+                message = await self.actor.set_load(on)
             else:
-                sentence = f"this project has its own load generator, {generators[0]}; `y` starts and stops it"
+                message = f"this project has its own load generator, {generators[0]}; `y` starts and stops it"
         except PlatformError as error:
-            sentence = str(error)
-        self._emit(Noted(self._now(), "operator", sentence, "act"))
+            message = str(error)
+        self._emit(Noted(self._now(), "operator", message, "act"))
         self._changed()
-        return sentence
+        return message
 
     async def _set_own_load(self, on: bool, request: LoadRequest) -> str:
         assert self.actor is not None

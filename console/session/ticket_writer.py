@@ -350,7 +350,7 @@ def _list_evidence(incident: Incident, cluster: Cluster) -> list[str]:
     findings = sorted(incident.findings, key=lambda f: f.seen)[:MAX_EVIDENCE_LINES]
     lines = [f"{f.seen - incident.began:+.1f} s {name_vantage(f.vantage.value, cluster)}: {f.text}" for f in findings]
     for crash in list_incident_crashes(incident, cluster)[:1]:
-        lines += [f"log of {crash.component}: {line}" for line in crash.words.excerpt]
+        lines += [f"log of {crash.component}: {line}" for line in crash.log.excerpt]
     return lines
 
 

@@ -73,7 +73,7 @@ class Canary:
             raise CanaryError(f"{NOT_WRITTEN}: {why}")
 
     async def read(self, access: ClientAccess) -> tuple[bool | None, str]:
-        """Return whether every record is unchanged, and a sentence; None if the client could not be used."""
+        """Return whether every record is unchanged, and a message; None if the client could not be used."""
         try:
             output = await self._run_shell(access, [f"read {k} field0" for k in self.build_records()])
         except CanaryError as error:

@@ -75,7 +75,9 @@ class ClusterIdentity:
         except PlatformError:
             self._note_replacement(f"the store at the address of {store} refuses the id {self.cluster_id}")
 
-    async def ask_pd(self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None) -> PdResponse:
+    async def request_pd(
+        self, method: str, path: str, body: Any = None, *, deadline_s: float | None = None
+    ) -> PdResponse:
         """Send a request only to a member that has just told the id. Raises ClusterReplacedError."""
         self.raise_if_replaced()
         response = await self._pd.request_any(method, path, body, deadline_s=deadline_s, cluster_id=self.cluster_id)

@@ -12,7 +12,7 @@ from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import is_in_counter_range, parse_decimal, parse_whole
+from console.model.finite_number import is_in_counter_range, parse_decimal, parse_int
 from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 
 SQL_PREFIX = b"/topology/tidb/"
@@ -74,7 +74,7 @@ def reduce_stores(body: Any) -> list[dict[str, Any]]:
 def _reduce_network_scores(value: Any) -> dict[str, int]:
     """Return the slow scores of a store's links by the id of the other store, without the healthy ones."""
     mapping = value if isinstance(value, Mapping) else {}
-    scores = {str(peer): parse_whole(score) for peer, score in list(mapping.items())[: caps.MAX_STORES]}
+    scores = {str(peer): parse_int(score) for peer, score in list(mapping.items())[: caps.MAX_STORES]}
     return {peer: score for peer, score in scores.items() if score is not None and score > 1}
 
 
@@ -106,7 +106,7 @@ def find_superseded(rows: Sequence[Mapping[str, Any]]) -> set[int]:
 
     def rank(row: Mapping[str, Any]) -> tuple[bool, int]:
         stays = row.get("state") not in (*LEAVING_STATES, TOMBSTONE_STATE)
-        return stays, parse_whole(row.get("last_heartbeat")) or 0
+        return stays, parse_int(row.get("last_heartbeat")) or 0
 
     addressed_rows = [row for row in rows if isinstance(row.get("addr"), str) and isinstance(row.get("id"), int)]
     if len({row["addr"] for row in addressed_rows}) == len(addressed_rows):
@@ -146,15 +146,15 @@ def reduce_leader(body: Any) -> dict[str, Any] | None:
 def reduce_etcd(body: Any) -> dict[str, Any]:
     """Reduce `/v3/maintenance/status` to `{leader, term, applied}`; its numbers are strings."""
     response = _require_mapping(body)
-    status = {"leader": str(response.get("leader", "")), "term": parse_whole(response.get("raftTerm")) or 0}
-    if applied_index := parse_whole(response.get("raftAppliedIndex")):
+    status = {"leader": str(response.get("leader", "")), "term": parse_int(response.get("raftTerm")) or 0}
+    if applied_index := parse_int(response.get("raftAppliedIndex")):
         status["applied"] = applied_index
     return status
 
 
 def reduce_count(body: Any) -> int:
     """Reduce `/regions/check/...` to a number."""
-    return parse_whole(_require_mapping(body).get("count")) or 0
+    return parse_int(_require_mapping(body).get("count")) or 0
 
 
 def map_healthy_voters(body: Any) -> dict[int, frozenset[int]]:
@@ -253,7 +253,7 @@ def reduce_rules(body: Any) -> dict[str, Any]:
     """
     rules = [_require_mapping(rule) for rule in _require_list(body or [])]
     everywhere = [r for r in rules if not (r.get("start_key") or r.get("end_key") or r.get("label_constraints"))]
-    return {"replicas": sum(parse_whole(r.get("count")) or 0 for r in everywhere if r.get("role") != "learner")}
+    return {"replicas": sum(parse_int(r.get("count")) or 0 for r in everywhere if r.get("role") != "learner")}
 
 
 def reduce_slow_stores(body: Any) -> dict[str, Any]:
@@ -265,9 +265,9 @@ def reduce_slow_stores(body: Any) -> dict[str, Any]:
     return {"stores": stores if stores or "batch" in config else None}
 
 
-def reduce_evicting(body: Any) -> dict[str, Any]:
+def reduce_evict_leader_config(body: Any) -> dict[str, Any]:
     """Reduce the configuration of the evict-leader scheduler to `{stores}`: the ids of the evicted stores."""
-    store_ids = (parse_whole(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
+    store_ids = (parse_int(store) for store in _require_mapping(_require_mapping(body).get("store-id-ranges") or {}))
     return {"stores": sorted(store for store in store_ids if store is not None)}
 
 

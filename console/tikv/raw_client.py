@@ -23,7 +23,7 @@ from console.model.platform import PlatformError
 from .cluster_identity import ClusterIdentity
 from .grpc_channel import CALL_ERRORS, Endpoint, describe_call_error, open_channel
 from .pd_client import PdClient
-from .region_route import RegionRoute, ask_region
+from .region_route import RegionRoute, request_region
 from .tls import NO_TLS, TlsAccess
 
 DEADLINE_S = 2.0
@@ -221,7 +221,7 @@ class RawClient:
 
     async def read_region(self, key: bytes) -> RegionRoute | None:
         """Ask PD for the region of a key; None if it does not tell."""
-        region = await ask_region(self._pd, key)
+        region = await request_region(self._pd, key)
         if region is None:
             return None
         known_region = next((r for r in self._regions if (r.id, r.epoch) == (region.id, region.epoch)), None)

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
-from console.model.finite_number import parse_whole, read_finite
+from console.model.finite_number import parse_int, read_finite
 from console.model.text import clean_line
 
 from .pd_responses import ResponseError, reduce_operators
@@ -30,15 +30,15 @@ def reduce_region(body: Any) -> dict[str, Any]:
     peers = _list_objects(region.get("peers"), caps.MAX_PEERS)
     down_peers = [read_mapping(d.get("peer")) for d in _list_objects(region.get("down_peers"), caps.MAX_PEERS)]
     row = {
-        "id": parse_whole(region.get("id")),
+        "id": parse_int(region.get("id")),
         "start": str(region.get("start_key") or "")[: caps.MAX_KEY_DIGITS],
         "end": str(region.get("end_key") or "")[: caps.MAX_KEY_DIGITS],
-        "leader": parse_whole(read_mapping(region.get("leader")).get("store_id")),
+        "leader": parse_int(read_mapping(region.get("leader")).get("store_id")),
         "voters": _list_stores([p for p in peers if not is_learner(p)]),
         "learners": _list_stores([p for p in peers if is_learner(p)]),
         "pending": _list_stores(_list_objects(region.get("pending_peers"), caps.MAX_PEERS)),
         "down": _list_stores(down_peers),
-        "size_mb": parse_whole(region.get("approximate_size")),
+        "size_mb": parse_int(region.get("approximate_size")),
     }
     return {name: value for name, value in row.items() if value}
 
@@ -53,7 +53,7 @@ def is_learner(peer: Mapping[str, Any]) -> bool:
 
 
 def _list_stores(peers: list[Mapping[str, Any]]) -> list[int]:
-    return [store for peer in peers if (store := parse_whole(peer.get("store_id")))]
+    return [store for peer in peers if (store := parse_int(peer.get("store_id")))]
 
 
 def list_hot_regions(body: Any, total: int) -> list[int]:
@@ -62,7 +62,7 @@ def list_hot_regions(body: Any, total: int) -> list[int]:
         region: read_finite(row.get("flow_bytes")) or 0.0
         for store in read_mapping(read_mapping(body).get("as_leader")).values()
         for row in _list_objects(read_mapping(store).get("statistics"), caps.MAX_LISTED_REGIONS)
-        if (region := parse_whole(row.get("region_id")))
+        if (region := parse_int(row.get("region_id")))
     }
     threshold = HOT_FACTOR * sum(flows.values()) / max(1, total)
     return sorted((region for region, flow in flows.items() if flow > threshold), key=lambda region: -flows[region])

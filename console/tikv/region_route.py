@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 
 from .pd_client import PdClient
@@ -43,7 +43,7 @@ class RegionRoute:
         return self.start <= key and (not self.end or key < self.end)
 
 
-async def ask_region(pd: PdClient, key: bytes) -> RegionRoute | None:
+async def request_region(pd: PdClient, key: bytes) -> RegionRoute | None:
     """Return the region of a key as PD describes it now; None if it does not tell."""
     try:
         response = await pd.request_any("GET", f"/region/key/{quote(key, safe='')}")
@@ -60,7 +60,7 @@ def parse_region(body: Any) -> RegionRoute | None:
     peer_ids = ((peer.get("store_id"), peer.get("id")) for peer in voters)
     peers: dict[Any, Any] = {store: peer for store, peer in peer_ids if _is_id(store) and _is_id(peer)}
     epoch = {name: read_mapping(row.get("epoch")).get(name, 0) for name in ("conf_ver", "version")}
-    leader = parse_whole(read_mapping(row.get("leader")).get("store_id")) or 0
+    leader = parse_int(read_mapping(row.get("leader")).get("store_id")) or 0
     with contextlib.suppress(ValueError):
         start, end = (bytes.fromhex(str(row.get(name) or "")) for name in ("start_key", "end_key"))
         if peers and all(map(_is_id, (row.get("id"), *epoch.values()))):

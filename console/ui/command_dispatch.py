@@ -61,7 +61,7 @@ def _set_reading(app: ScreenApp, command: Command) -> None:
     if not command.text:
         app.show_notice("missing word; use: reads on, or reads off", "warn")
     elif app.session is not None:
-        app.show_notice(app.session.set_reading(command.text == "on"), "info")
+        app.show_notice(app.session.set_own_reads(command.text == "on"), "info")
 
 
 def _cancel_diagnosis(app: ScreenApp, _: Command) -> None:

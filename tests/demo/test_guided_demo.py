@@ -69,7 +69,7 @@ class DemoSession:
     def emit(self, event: object) -> None:
         pass
 
-    def report_act(self, text: str) -> None:
+    def report_action(self, text: str) -> None:
         pass
 
     @property

@@ -109,7 +109,7 @@ CALM = {t: {} for t in range(1, 41)}
 
 
 @pytest.mark.parametrize(
-    ("rounds", "sentence"),
+    ("rounds", "message"),
     [
         (CALM, "The console's own reads did not stall. Other clients were not measured."),
         (CALM | build_stall(15, 15), "The console's own reads did not stall. Other clients were not measured."),
@@ -132,8 +132,8 @@ CALM = {t: {} for t in range(1, 41)}
         ({t: {"served": "none"} for t in CALM}, NOT_MEASURED),
     ],
 )
-def test_the_sentence_follows_the_rounds(rounds: dict[int, dict], sentence: str) -> None:
-    assert describe_client_stats(build_client_stats(fold_rounds(rounds), 10.0, 35.0), is_open=False) == sentence
+def test_the_sentence_follows_the_rounds(rounds: dict[int, dict], message: str) -> None:
+    assert describe_client_stats(build_client_stats(fold_rounds(rounds), 10.0, 35.0), is_open=False) == message
 
 
 def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:

@@ -110,7 +110,7 @@ def test_every_first_sentence_is_short_with_three_names(fault: str) -> None:
     words = {"c": "a, b and c", "has": "have", "was": "were", "age": "28 s", "lasted": "28 s"}
     for adapted in (signature, *(signature.adapt_to([clue]) for clue in signature.when)):
         for template in (adapted.during, adapted.after):
-            sentence = re.sub(r": \{crash_log\}\..*", ".", template).format(**words)  # those are the server's own
-            assert len(sentence.split()) <= MAX_FIRST_WORDS
-            assert ":" not in sentence
-            assert sentence.index(".") == len(sentence) - 1
+            message = re.sub(r": \{crash_log\}\..*", ".", template).format(**words)  # those are the server's own
+            assert len(message.split()) <= MAX_FIRST_WORDS
+            assert ":" not in message
+            assert message.index(".") == len(message) - 1

@@ -273,4 +273,4 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
     ],
 )
 def test_the_budget_is_looked_at_before_each_run(limits: Budget, spent: CampaignSpending, said: str) -> None:
-    assert budget.check_budget(limits, spent, load_experiment()) == said
+    assert budget.find_budget_excess(limits, spent, load_experiment()) == said

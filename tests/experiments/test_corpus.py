@@ -221,7 +221,7 @@ async def test_a_look_in_between_that_fails_is_told_and_ends_nothing_by_itself(
     run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
     assert remove_repeats(ours) == remove_repeats(theirs)
     assert run.status is Status.CONFIRMED
-    assert any("times while the method ran" in sentence for sentence in run.unexpected)
+    assert any("times while the method ran" in message for message in run.unexpected)
     assert build_journal(run)["steady_states"]["during"]
 
 

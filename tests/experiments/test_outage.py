@@ -12,7 +12,7 @@ from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 
 @pytest.mark.parametrize(
-    ("later", "seconds", "sentence"),
+    ("later", "seconds", "message"),
     [
         ([], None, ""),
         ([90, 80, 100], 0, ""),
@@ -25,9 +25,9 @@ from tests.experiments.test_protocol import FakeWorld, run_experiment
         ([None, None], None, "Throughput was not measured, so an outage would not show"),
     ],
 )
-def test_the_longest_outage_is_named(later: list[float | None], seconds: float | None, sentence: str) -> None:
+def test_the_longest_outage_is_named(later: list[float | None], seconds: float | None, message: str) -> None:
     samples = [Sample(0, "baseline", 100), *(Sample(t, "fault", ops) for t, ops in enumerate(later, 1))]
-    assert summarize_outage(samples) == (seconds, sentence)
+    assert summarize_outage(samples) == (seconds, message)
 
 
 async def test_the_outage_stands_beside_the_verdict() -> None:

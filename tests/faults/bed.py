@@ -181,7 +181,7 @@ class Bed:
         (end,) = (await self.inspect(service))["NetworkSettings"]["Networks"].values()
         return str(end["IPAddress"])
 
-    async def ask_pd(self, path: str, *members: str, there: Mapping[str, Any] | None = None) -> Any:
+    async def request_pd(self, path: str, *members: str, there: Mapping[str, Any] | None = None) -> Any:
         """Return the first member's answer to a GET, decoded or as text; None if none answers."""
         for member in members or MEMBERS:
             raw = (there or {}).get(member) or await self.inspect(member)
@@ -197,11 +197,11 @@ class Bed:
         """Return the orders that PD has received, by its API: leader, schedulers, evictions, limits in force."""
         api = "/pd/api/v1"
         there = await self.inspect_all()
-        leader = await self.wait_until(lambda: self.ask_pd(f"{api}/leader"), "a PD leader")
-        metrics = str(await self.ask_pd("/metrics", leader["name"], there=there))
+        leader = await self.wait_until(lambda: self.request_pd(f"{api}/leader"), "a PD leader")
+        metrics = str(await self.request_pd("/metrics", leader["name"], there=there))
 
         async def read_path(path: str) -> Any:
-            return await self.ask_pd(api + path, there=there)
+            return await self.request_pd(api + path, there=there)
 
         return {
             "leader": leader["name"],
@@ -222,7 +222,7 @@ class Bed:
 
     async def find_store_id(self, service: str) -> int:
         """Return PD's id of a store."""
-        stores = (await self.ask_pd("/pd/api/v1/stores"))["stores"]
+        stores = (await self.request_pd("/pd/api/v1/stores"))["stores"]
         return next(int(s["store"]["id"]) for s in stores if s["store"]["address"].startswith(f"{service}:"))
 
     async def probe_port(self, service: str, seconds: float = 1.0, raw: Any = None) -> int | str:

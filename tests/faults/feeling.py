@@ -193,13 +193,13 @@ async def _has_lost_label(s: InjectedFault) -> bool:
 async def _has_duplicate_store(s: InjectedFault) -> bool:
     (helper,) = await s.bed.list_helpers(s.injection)
     raw = await s.bed.inspect_named(helper)
-    known = (await s.bed.ask_pd("/pd/api/v1/stores"))["count"]
+    known = (await s.bed.request_pd("/pd/api/v1/stores"))["count"]
     return bool(raw["State"]["ExitCode"] == 1 and raw["Config"]["Image"] == s.before["Config"]["Image"] and known == 3)
 
 
 async def _has_added_store(s: InjectedFault) -> bool:
     (helper,) = await s.bed.list_helpers(s.injection)
-    listed = {row["store"]["address"] for row in (await s.bed.ask_pd("/pd/api/v1/stores"))["stores"]}
+    listed = {row["store"]["address"] for row in (await s.bed.request_pd("/pd/api/v1/stores"))["stores"]}
     return bool((await s.bed.inspect_named(helper))["State"]["Running"]) and "tikv3:20160" in listed
 
 

@@ -48,6 +48,6 @@ async def test_a_limit_outlasts_a_restart(bed: Bed, hand: Hand) -> None:
 async def test_the_watchdog_ends_a_detached_fault_that_was_undone(hands: Hands) -> None:
     actor = (hand := await hands(owner=DETACHED_OWNER)).actor
     injection = await hand.inject_or_fail("eviction", "tikv1")
-    await pd_admin.ask(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
+    await pd_admin.request_pd(actor.lab, "DELETE", f"/schedulers/evict-leader-scheduler-{injection.undo['store']}")
     assert await asyncio.wait_for(run_watchdog(actor.lab, actor.db, idle_s=1.0), 60) == 1
     assert "it ended early: something else has undone it" in (await actor.journal.get(injection.id)).note

@@ -46,7 +46,7 @@ async def test_what_bears_no_mark_is_seen(
 ) -> None:
     assert await find_drift(lab) == []
     done = await hand.inject_or_fail(kind, target)
-    assert any(reported in sentence for sentence in await find_drift(lab)), await find_drift(lab)
+    assert any(reported in message for message in await find_drift(lab)), await find_drift(lab)
     await hand.actor.revert_injections([done.id])
 
 

@@ -64,11 +64,11 @@ async def test_no_such_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def read_config(lab: Lab) -> Any:
-    return await pd_admin.ask(lab, "GET", f"{CONFIG_PATH}/list")
+    return await pd_admin.request_pd(lab, "GET", f"{CONFIG_PATH}/list")
 
 
 async def set_recovery(lab: Lab, seconds: int) -> Any:
-    await pd_admin.ask(lab, "POST", f"{CONFIG_PATH}/config", {"recovery-duration": seconds})
+    await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", {"recovery-duration": seconds})
     return await read_config(lab)
 
 
@@ -105,9 +105,9 @@ async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, la
 async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
     before = await set_recovery(lab, 900)
     injection = await hand.inject_or_fail("cpu", "tikv1")
-    await pd_admin.ask(lab, "DELETE", f"/schedulers/{SCHEDULER}")
+    await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     if was_added:
-        await pd_admin.ask(lab, "POST", "/schedulers", {"name": SCHEDULER})
+        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
     (result,) = await hand.actor.revert_injections([injection.id])
     assert result.outcome is Outcome.COMPLETE
     assert await read_config(lab) == before

@@ -251,7 +251,7 @@ def test_the_end_over_a_hung_disk_rejects_no_experiment(tmp_path: Path) -> None:
             assert session.resources.actor is not None
             experiment = load_experiment("infra-disk-hang")
             run = await run_experiment(session, experiment, tmp_path, session.resources.actor.db, lambda *_: None)
-            assert [crash.words.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
+            assert [crash.log.message.startswith("fail-fast") for crash in session.view().cluster.crashes] == [True]
         assert (run.status, run.crashes) == (Status.CONFIRMED, ()), run.why
 
     run_in_virtual_time(play())

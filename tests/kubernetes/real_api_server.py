@@ -81,7 +81,7 @@ class RealApiServer:
         self._cleanup.callback(listener.close)
         await self.start_server()
         namespace = await self._simulated.ask("GET", "/api/v1/namespaces/tidb")
-        await self.admin.ask("POST", "/api/v1/namespaces", namespace)
+        await self.admin.request_pd("POST", "/api/v1/namespaces", namespace)
         for kind, resource in RESOURCE_BY_KIND.items():
             await self._define_resource(kind, resource)
         for pod in (await self._simulated.ask("GET", PODS))["items"]:
@@ -128,15 +128,15 @@ class RealApiServer:
             "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
         }
         definition = {"metadata": {"name": f"{resource}.chaos-mesh.org"}, "spec": spec}
-        await self.admin.ask("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
-        await wait_until(lambda: self.admin.ask("GET", f"{GROUP_PATH}/{resource}"))
+        await self.admin.request_pd("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+        await wait_until(lambda: self.admin.request_pd("GET", f"{GROUP_PATH}/{resource}"))
 
     async def _create_pod(self, pod: dict[str, Any]) -> None:
         metadata = {key: pod["metadata"][key] for key in ("name", "labels")}
         volumes = [{"name": mount["name"]} for mount in pod["spec"]["containers"][0]["volumeMounts"]]
-        await self.admin.ask("POST", PODS, {"metadata": metadata, "spec": {**pod["spec"], "volumes": volumes}})
+        await self.admin.request_pd("POST", PODS, {"metadata": metadata, "spec": {**pod["spec"], "volumes": volumes}})
         status = {**pod["status"], "podIP": POD_ADDRESS}
-        await self.admin.ask("PATCH", f"{PODS}/{metadata['name']}/status", {"status": status})
+        await self.admin.request_pd("PATCH", f"{PODS}/{metadata['name']}/status", {"status": status})
 
     async def _ask_pod(self, request: web.BaseRequest) -> web.StreamResponse:
         path = f"{request.headers['X-Forwarded-Uri']}?{request.query_string}"
@@ -149,14 +149,14 @@ class RealApiServer:
             await asyncio.sleep(POLL_S)
             with contextlib.suppress(PlatformError):
                 played = {o["metadata"]["name"]: o for o in (await self._simulated.ask("GET", CUTS))["items"]}
-                for real in (await self.admin.ask("GET", CUTS))["items"]:
+                for real in (await self.admin.request_pd("GET", CUTS))["items"]:
                     name = real["metadata"]["name"]
                     if name not in played:
                         await self._simulated.ask("POST", CUTS, real)
                     elif real["metadata"]["annotations"] != played[name]["metadata"]["annotations"]:
                         await self._simulated.ask("PATCH", f"{CUTS}/{name}", {"metadata": real["metadata"]})
                     elif real.get("status") != played[name]["status"]:
-                        await self.admin.ask("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
+                        await self.admin.request_pd("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
 
     async def close(self) -> None:
         """End everything."""

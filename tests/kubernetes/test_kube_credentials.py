@@ -34,7 +34,7 @@ async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: d
     """Send one request, and return its headers of identity and whether it had a certificate."""
     api = front.open_api(user, cluster)
     if client == "console":
-        await api.ask("GET", "/version")
+        await api.request("GET", "/version")
     else:
         environment = {"PATH": os.environ["PATH"], "HOME": str(front.folder), "KUBECONFIG": str(front.config)}
         await (await asyncio.create_subprocess_exec("kubectl", "version", env=environment)).wait()

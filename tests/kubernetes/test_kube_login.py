@@ -31,7 +31,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
 
 async def ask_many(api: KubeApi) -> list[str]:
     """Send many requests at once, and return the different errors."""
-    answers = await asyncio.gather(*(api.ask("GET", "/version") for _ in range(20)), return_exceptions=True)
+    answers = await asyncio.gather(*(api.request("GET", "/version") for _ in range(20)), return_exceptions=True)
     return sorted({str(answer) for answer in answers if answer != {}})
 
 
@@ -97,7 +97,7 @@ async def test_a_refusal_reads_the_kubeconfig_again(front: LoginServer, clock: S
 async def test_a_login_is_shown_and_has_no_deadline(front: LoginServer, capfd: pytest.CaptureFixture) -> None:
     api = front.open_api(front.write_plugin("printf 'code AB-12: \\033[2J' >&2; sleep 0.2; exit 1"))
     with pytest.raises(PlatformError, match="plugin failed"):
-        await api.ask("GET", "/version", deadline_s=0.05)
+        await api.request("GET", "/version", deadline_s=0.05)
     assert capfd.readouterr().err == "code AB-12: "
 
 

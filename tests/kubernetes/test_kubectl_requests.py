@@ -23,7 +23,7 @@ async def ask(*requests: tuple[str, str, Any]) -> list[Any]:
     """Return the answers to requests in turn."""
     api = KubeApi(load_access())
     try:
-        return [await api.ask(*request) for request in requests]
+        return [await api.request(*request) for request in requests]
     finally:
         await api.close()
 

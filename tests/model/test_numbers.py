@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.model.component import natural_sort_key
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 
 SOURCE_FOLDER = Path(__file__).parents[2] / "console"
 
@@ -21,7 +21,7 @@ SOURCE_FOLDER = Path(__file__).parents[2] / "console"
      ("", None), ("-1", None), (-1, None), (True, None), (None, None), ([1], None), (2.0, None), (10**30, None)],
 )  # fmt: skip
 def test_a_whole_number(given_: object, number: int | None) -> None:
-    assert parse_whole(given_) == number
+    assert parse_int(given_) == number
 
 
 @pytest.mark.thorough

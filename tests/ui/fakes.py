@@ -8,7 +8,7 @@ from console.model.changed_copy import replace
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.cluster_level import Level
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
-from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
+from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.model.fault import InjectionState
 from console.model.listed_rows import (
     AuditEntry,
@@ -246,7 +246,10 @@ ADVICE = Advice(
     " paused; tikv1 accepts connections and does not answer. Clients: throughput went to zero.\n\nWhat to do: Resume"
     " tikv1. Do not restart it: it holds its data and needs only to run.\n\n    docker unpause tikvlab-tikv1-1",
     sources=("live state: i1, judged by rules", "docs/faults.md: pause"),
-    proposals=(Proposal("details tikv1", "its container and its log"), Proposal("inject pause tikv1 60", "again")),
+    proposals=(
+        SuggestedAction("details tikv1", "its container and its log"),
+        SuggestedAction("inject pause tikv1 60", "again"),
+    ),
     note="answered by rules; with ANTHROPIC_API_KEY a model weighs what was found",
 )
 SEARCH_RESULTS = (

@@ -52,20 +52,20 @@ def test_without_a_session_nothing_is_called_safe() -> None:
     [("healthy", "healthy"), ("injected", "a store lost"), ("explained", "clients slowed"), ("blind", "state unknown")],
 )
 def test_the_state(state: str, words: str) -> None:
-    assert build_cluster_status(fakes.STATES[state]).state.words == words
+    assert build_cluster_status(fakes.STATES[state]).state.summary == words
 
 
 def test_a_cluster_in_error_is_not_called_healthy_because_nobody_here_did_it() -> None:
     view = replace(fakes.build_injected(), injections=(), timers=())
-    assert build_cluster_status(view).state.words == "a store lost"
-    assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.words == "degraded"
+    assert build_cluster_status(view).state.summary == "a store lost"
+    assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.summary == "degraded"
 
 
 def test_a_violation_stands_after_its_check_has_ended() -> None:
     view = fakes.build_view()
     check = CheckState("run", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED))
     assert (
-        build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.words
+        build_cluster_status(replace(view, cluster=replace(view.cluster, consistency=check))).state.summary
         == "data violated"
     )
 

@@ -88,7 +88,7 @@ class ReplicaChecker(Checker):
         return OracleResult(self.oracle, 0, summary)
 
     async def _compare_ballast(self) -> list[str]:
-        """Return a sentence for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
+        """Return a message for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
         differences = []
         is_complete = True
         for prefix, written in self._ballast.items():
@@ -105,8 +105,10 @@ class ReplicaChecker(Checker):
 
     async def _compare_regions(self) -> _Comparison:
         """Raises PlatformError."""
-        total = read_mapping(await pd_admin.ask(self._lab, "GET", "/regions/count")).get("count")
-        region_page = read_mapping(await pd_admin.ask(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}"))
+        total = read_mapping(await pd_admin.request_pd(self._lab, "GET", "/regions/count")).get("count")
+        region_page = read_mapping(
+            await pd_admin.request_pd(self._lab, "GET", f"/regions/key?key=&limit={MAX_REGIONS}")
+        )
         regions = [
             region for region in map(parse_region, read_list(region_page.get("regions"))[:MAX_REGIONS]) if region
         ]

@@ -9,7 +9,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.consistency.config import CheckConfig
 from console.faults.lab import Lab, read_loop_time
 from console.faults.pd import admin as pd_admin
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
 from console.model.text import pluralize
@@ -129,15 +129,15 @@ class SettlingChecker(Checker):
 
     async def _count_learners(self, stores: set[int]) -> int:
         """Return the learners on these stores. PD's own count includes every region with a replica on TiFlash."""
-        listed_stores = read_list(read_mapping(await pd_admin.ask(self._lab, "GET", "/stores")).get("stores"))
+        listed_stores = read_list(read_mapping(await pd_admin.request_pd(self._lab, "GET", "/stores")).get("stores"))
         rows = [
             (read_mapping(row.get("store")), read_mapping(row.get("status")))
             for row in map(read_mapping, listed_stores)
         ]
         return sum(
-            parse_whole(status.get("learner_count")) or 0
+            parse_int(status.get("learner_count")) or 0
             for store, status in rows
-            if parse_whole(store.get("id")) in stores
+            if parse_int(store.get("id")) in stores
         )
 
     async def _count_regions(self, check: str) -> int:

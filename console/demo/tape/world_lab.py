@@ -184,7 +184,7 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
 
 def _choose_kind(kind: FaultKind[Any, Any]) -> FaultKind[Any, Any]:
     """Return a kind of Docker itself if it works on every platform, else its act."""
-    return kind if kind.works_everywhere else _StagedKind(kind.spec)
+    return kind if kind.is_platform_independent else _StagedKind(kind.spec)
 
 
 class _WorldPlatform(Platform[WorldLab]):

@@ -187,10 +187,10 @@ class ViolationDetector(Detector):
         check = cluster.consistency
         if check is not None and check.violated_at is not None and check.run != self._reported:
             self._reported = check.run
-            sentence = check.analysis.reason.removesuffix(".")
+            message = check.analysis.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
-                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=sentence, fault=FaultWord.INCONSISTENCY
+                Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=message, fault=FaultWord.INCONSISTENCY
             )
         elif check is None or not check.is_running or check.run != self._reported:
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)

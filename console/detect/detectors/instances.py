@@ -213,7 +213,7 @@ class CrashDetector(Detector):
         if is_leftover(cluster, crash.component) or is_stranger(cluster, crash.component):
             return
         self._lasting[crash.component] = crash
-        ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.words.summary, fault=FaultWord.CRASH)
+        ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.log.summary, fault=FaultWord.CRASH)
 
     def _clear_returned(self, cluster: Cluster, ledger: Ledger) -> None:
         for name, crash in list(self._lasting.items()):

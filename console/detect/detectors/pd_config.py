@@ -8,7 +8,7 @@ from typing import Any
 
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
-from console.model.finite_number import parse_whole, read_finite
+from console.model.finite_number import parse_int, read_finite
 from console.model.health_problems import may_be_held
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord, Symptom
 from console.tikv.names import WHOLE_PD
@@ -86,7 +86,7 @@ class PdConfigDetector(Detector):
             listed_ids = _read_part(cluster.config, "evicting").get("stores")
             return listed_ids if isinstance(listed_ids, (list, tuple)) else ()
         matches = filter(None, map(_EVICTION_PATTERN.match, cluster.operators))
-        named_ids = {parse_whole(match[1]) for match in matches}
+        named_ids = {parse_int(match[1]) for match in matches}
         for pd in (s.pd for s in cluster.stores.values() if s.pd is not None):
             if pd.leaders is not None and (pd.id in named_ids or pd.leaders <= self._fewest_leaders.get(pd.id, -1)):
                 self._fewest_leaders[pd.id] = pd.leaders

@@ -92,9 +92,9 @@ def build_answer_schema(bound_to: Bundle | None = None) -> dict[str, Any]:
     component = describe("string", enum=bound_to and [*COMPONENT_GROUPS, *sorted(bound_to.components)])
     evidence = describe_list(describe("string", enum=bound_to and list(bound_to.ids)), maxItems=3)
     share = describe("number", enum=[n / 10 for n in range(11)])
-    sentence = describe("string", maxLength=200)
+    message = describe("string", maxLength=200)
     hypothesis = _describe_object(
-        fault=fault, component=component, probability=share, supporting=evidence, contradicting=evidence, test=sentence
+        fault=fault, component=component, probability=share, supporting=evidence, contradicting=evidence, test=message
     )
     return _describe_object(
         narrative=describe("string", maxLength=700),
@@ -104,9 +104,9 @@ def build_answer_schema(bound_to: Bundle | None = None) -> dict[str, Any]:
         hypotheses=describe_list(hypothesis, minItems=1, maxItems=2),
         severity={"type": "string", "enum": [*reversed(SEVERITIES)]},
         affected_components=describe_list(component, maxItems=4),
-        recommended_action=sentence,
-        action_commands=describe_list(sentence, maxItems=2),
-        risks=describe_list(sentence, maxItems=2),
+        recommended_action=message,
+        action_commands=describe_list(message, maxItems=2),
+        risks=describe_list(message, maxItems=2),
     )
 
 

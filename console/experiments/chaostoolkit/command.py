@@ -35,11 +35,11 @@ def console(words: list[str], configuration: Mapping[str, Any] | None, ok: tuple
         raise failed(f"{words[0]}: no JSON: {result.stdout[:200]!r}") from error
 
 
-def failed(sentence: str) -> Exception:
+def failed(message: str) -> Exception:
     """Return an ActivityFailed if Chaos Toolkit is installed, else a RuntimeError."""
     try:
         from chaoslib.exceptions import ActivityFailed
     except ImportError:
-        return RuntimeError(sentence)
-    error: Exception = ActivityFailed(sentence)
+        return RuntimeError(message)
+    error: Exception = ActivityFailed(message)
     return error

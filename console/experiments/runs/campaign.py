@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from console.experiments.budget import calculate_spending, check_budget
+from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, remove_inline_secrets, restore_inline_secrets
 from console.experiments.parser import ExperimentDocument, ReadingError, read_document
 from console.experiments.run_state import RunState
@@ -158,7 +158,7 @@ class CampaignRunner:
                 if self._current_item is not None and self._run_state is not None:
                     await campaigns.note_spent(self.db, self.id, self._current_item, self._calculate_spending())
             except StorageError as error:
-                self.session.report_act(f"campaign: {error}")
+                self.session.report_action(f"campaign: {error}")
 
     def _calculate_spending(self) -> CampaignSpending:
         assert self._run_state is not None
@@ -181,7 +181,7 @@ class CampaignRunner:
                 return await self._end_campaign(CampaignState.DONE, "")
             experiment = restore_experiment(item).add_approver(self.approver)
             total = sum((i.spent for i in rows), CampaignSpending())
-            if reason := check_budget(self._budget, total, experiment):
+            if reason := find_budget_excess(self._budget, total, experiment):
                 return await self._end_campaign(CampaignState.STOPPED, reason)
             self.listener.on_run_start(item, 1 + max(i.seq for i in rows))
             run = await self._run_item(item, experiment)

@@ -280,7 +280,7 @@ async def _run_and_store(
     first = context.now()
 
     def report_step(what: str, detail: str) -> None:
-        session.report_act(f"experiment: {what}{': ' + clean_line(detail, 300) if detail else ''}")
+        session.report_action(f"experiment: {what}{': ' + clean_line(detail, 300) if detail else ''}")
         emit(what, detail)
 
     execution = Execution(experiment, context, report_step, seen)

@@ -14,7 +14,7 @@ from random import Random
 
 import yaml
 
-from console.experiments.budget import calculate_spending, check_budget
+from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.parser import ExperimentDocument
 from console.experiments.run_state import RunState
 from console.experiments.schedule_file import BASELINE_S, REST_S, build_file, describe_schedule
@@ -104,7 +104,7 @@ def name_failure(run: Run) -> str:
     if run.check is not None and run.check.analysis.verdict is Verdict.VIOLATED:
         return "violation"
     if run.crashes:
-        return f"crash {run.crashes[0].words.place}"
+        return f"crash {run.crashes[0].log.place}"
     return next((verdict.criterion for verdict in run.verdicts if verdict.passed is False), "no steady state")
 
 
@@ -218,7 +218,7 @@ class Exploration:
         data = build_file(title, schedule, self._choose_oracles(), stale_reads=self._plan.stale_reads)
         experiment = check_experiment(ExperimentDocument(str(path), data))
         assert isinstance(experiment, Experiment), experiment
-        if reason := check_budget(budget, result.spent, experiment):
+        if reason := find_budget_excess(budget, result.spent, experiment):
             raise _StoppedError(reason)
         self._emit(name, describe_schedule(schedule))
         states: list[RunState] = []

@@ -136,7 +136,7 @@ class LibraryExperiments:
         except StorageError as error:
             raise RefusedError(f"not confirmed: {error}") from error
         self._update_run(awaits_confirmation=False)
-        self._session.report_act(f"the rollback of run {self._run_id} is confirmed")
+        self._session.report_action(f"the rollback of run {self._run_id} is confirmed")
 
     async def _run_experiment(self, experiment: Experiment) -> None:
         from .experiment import run_experiment
@@ -154,7 +154,7 @@ class LibraryExperiments:
         except (StorageError, OSError) as error:
             reason = f"the run could not be stored: {error}"
             self._update_run(status="EXPERIMENT_FAILED", rollback="", why=reason)
-            self._session.report_act(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
+            self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
             self._update_run(
                 status=run.status.value,
@@ -173,7 +173,7 @@ class LibraryExperiments:
 
     async def _deliver_report(self, send_report: ReportSender, run: Run) -> None:
         for message in await asyncio.to_thread(send_report, run):
-            self._session.report_act(f"experiment {run.experiment.name}: {clean_line(message, 300)}")
+            self._session.report_action(f"experiment {run.experiment.name}: {clean_line(message, 300)}")
 
     def _update_status(self, state: RunState) -> None:
         """Update gauges, criteria and gates from the present state of the run."""

@@ -57,10 +57,10 @@ async def check_evidence(db: Database, run: StoredRun | None, begin: BegunRun | 
     broken = (await audit.verify(db)).fault
     run_rows = [r for r in rows if r.action == "run" and json.loads(r.data).get("id") == run.id]
     agrees = bool(run_rows) and json.loads(run_rows[-1].data).get("status") == run.status
-    sentence = broken or (
+    message = broken or (
         "the log is intact, and has this run with its status" if agrees else "the log does not have this run"
     )
-    return [*lines, CheckResult("audit log", broken is None and agrees, sentence)]
+    return [*lines, CheckResult("audit log", broken is None and agrees, message)]
 
 
 async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | None) -> CheckResult:

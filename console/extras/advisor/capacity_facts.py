@@ -10,7 +10,7 @@ from statistics import linear_regression
 from console.model.cluster_level import count_well
 from console.model.component import Role, natural_sort_key
 from console.model.component_health import Condition, evaluate_components, list_components
-from console.model.diagnosis import Proposal
+from console.model.diagnosis import SuggestedAction
 from console.model.measures import measure_baseline_ops
 from console.model.quantity import format_size, parse_size
 from console.model.text import join_words, pluralize
@@ -87,7 +87,7 @@ async def compare_with_peak(request: AdviceRequest) -> list[Fact]:
     peak = await _find_peak(request)
     now = measure_baseline_ops(request.view.cluster) if request.cluster_view is not None else None
     if peak is None:
-        ramp = (Proposal("experiments", "`load-ramp` measures it"),)
+        ramp = (SuggestedAction("experiments", "`load-ramp` measures it"),)
         present = "" if now is None else f"Clients reach {now:,.0f} operations/s now. "
         return [Fact(f"{present}No peak has been measured on this cluster.", "runs", ramp)]
     reached, run = peak

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from console.model.diagnosis import AttachedFile, Proposal
+from console.model.diagnosis import AttachedFile, SuggestedAction
 from console.model.session_api import ReportsApi, SearchApi, TicketsApi
 from console.model.text import clean_line
 from console.model.view import ComponentDetails, View
@@ -21,7 +21,7 @@ class Fact:
 
     text: str
     source: str
-    proposals: tuple[Proposal, ...] = ()  # commands for the command line that follow from them
+    proposals: tuple[SuggestedAction, ...] = ()  # commands for the command line that follow from them
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from console.model.diagnosis import Proposal
+from console.model.diagnosis import SuggestedAction
 from console.model.fault_catalogue import FAULTS
 from console.model.text import clean_line
 from console.model.view import View
@@ -35,12 +35,12 @@ _NUMBER_PATTERN = re.compile(r"(?<![\w.])\d[\d,]*(?:\.\d+)?")
 _SMALL_COUNT = 10  # small counts are always allowed, as in "two of three"
 
 
-def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Proposal, ...], int]:
+def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[SuggestedAction, ...], int]:
     """Return the text without its proposals, the valid proposals, and the number of invalid ones."""
     proposals = [
         (clean_line(m["line"].strip(), 200), clean_line(m["why"] or "", 120)) for m in _PROPOSAL_LINE.finditer(text)
     ]
-    valid = [Proposal(line, why) for line, why in proposals if is_possible(line, view)]
+    valid = [SuggestedAction(line, why) for line, why in proposals if is_possible(line, view)]
     return _PROPOSAL_LINE.sub("", text).rstrip(), remove_duplicates(valid), len(proposals) - len(valid)
 
 
@@ -74,9 +74,9 @@ def _list_components(view: View | None) -> set[str]:
     return set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
 
 
-def remove_duplicates(proposals: Iterable[Proposal]) -> tuple[Proposal, ...]:
+def remove_duplicates(proposals: Iterable[SuggestedAction]) -> tuple[SuggestedAction, ...]:
     """Return each proposal once, and not more than a list can show."""
-    first: dict[str, Proposal] = {}
+    first: dict[str, SuggestedAction] = {}
     for proposal in proposals:
         first.setdefault(proposal.line, proposal)
     return tuple(first.values())[:MAX_PROPOSALS]

@@ -12,9 +12,9 @@ from datetime import datetime, timedelta
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
-from console.model.diagnosis import Proposal
+from console.model.diagnosis import SuggestedAction
 from console.model.experiment import Experiment, Status
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.listed_rows import FoundIn, ReportEntry
 from console.model.session_api import UnavailableError
 from console.model.text import format_utc_minute, pluralize
@@ -63,7 +63,7 @@ def parse_period(text: str, now: float) -> Period | None:
     local = datetime.fromtimestamp(now).astimezone()
     midnight = local.replace(hour=0, minute=0, second=0, microsecond=0)
     if match := _LENGTH_PATTERN.search(text):
-        number = parse_whole(match[1]) or _NUMBERS.get(match[1] or "", 1)
+        number = parse_int(match[1]) or _NUMBERS.get(match[1] or "", 1)
         name = f"last {match[2]}" if number == 1 else f"last {number} {match[2]}s"
         return Period(now - number * _UNIT_HOURS[match[2]] * 3600, f"In the {name}")
     if re.search(r"\b(night|tonight|overnight)\b", text):
@@ -159,7 +159,7 @@ async def describe_history(request: AdviceRequest) -> list[Fact]:
     if injection_facts:
         lines.append(f"- injected: {', '.join(injection_facts[:MAX_SHOWN])}")
     text = f"{period.name}: {', '.join(counts) or NOTHING_RECORDED}."
-    proposals = (Proposal("incidents", "shows tickets with their history"),) if period_tickets else ()
+    proposals = (SuggestedAction("incidents", "shows tickets with their history"),) if period_tickets else ()
     return [Fact("\n".join([text, "", *lines]).strip(), "tickets, runs and injections", proposals)]
 
 
@@ -175,7 +175,7 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     if db is None or request.sources.has_secret or request.sources.in_drill:
         return []
     try:
-        labs = [lab.id for lab in await list_labs(db) if _is_present_lab(lab, request.cluster_view)]
+        labs = [lab.id for lab in await list_labs(db) if _is_current_lab(lab, request.cluster_view)]
         injections = [i for lab in labs for i in await Journal(db, lab).list_recent()]
     except StorageError:
         return []
@@ -185,7 +185,7 @@ async def _list_injected(request: AdviceRequest, since: float) -> list[str]:
     return [f"{i.kind} on {i.component}" for i in sorted(matching_injections, key=lambda i: -i.began_wall)]
 
 
-def _is_present_lab(lab: KnownLab, view: View | None) -> bool:
+def _is_current_lab(lab: KnownLab, view: View | None) -> bool:
     """Return whether a lab is the one in view, or an earlier simulation of it; without a view every lab counts."""
     is_simulated = lab.id.startswith(EMBEDDED_PREFIX)
     return view is None or (lab.project == view.project and is_simulated == (view.mode is Mode.SIMULATED))
@@ -230,7 +230,7 @@ async def describe_tickets(request: AdviceRequest) -> list[Fact]:
         Fact(
             "\n".join([head, "", *(f"- {_format_ticket(t)}" for t in shown_tickets)]),
             f"tickets {', '.join(t.id for t in shown_tickets)}",
-            (Proposal("incidents", "shows tickets with their history"),),
+            (SuggestedAction("incidents", "shows tickets with their history"),),
         )
     ]
 
@@ -262,7 +262,7 @@ async def _describe_ticket(ticket: Ticket, request: AdviceRequest) -> Fact:
     action = ticket.action if ticket.is_open and not ticket.injection else ""
     advice = ["", f"What to do: {action}"] if action else []
     text = "\n".join([f"{_format_ticket(ticket)}. {narrative}".strip(), *advice, *(["", *notes] if notes else [])])
-    return Fact(text, f"ticket {ticket.id}", (Proposal("incidents", f"shows {ticket.id} with its evidence"),))
+    return Fact(text, f"ticket {ticket.id}", (SuggestedAction("incidents", f"shows {ticket.id} with its evidence"),))
 
 
 async def describe_runs(request: AdviceRequest) -> list[Fact]:
@@ -272,7 +272,7 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
     except UnavailableError as error:
         return [Fact(f"No run can be read: {error}.", "reports")]
     if not all_runs:
-        return [Fact("There are no runs yet.", "reports", (Proposal("experiments", "lists what can be run"),))]
+        return [Fact("There are no runs yet.", "reports", (SuggestedAction("experiments", "lists what can be run"),))]
     text = request.question.text
     named_runs = [r for r in all_runs if r.id in text or r.id.rpartition("-")[2] in request.question.words]
     if request.question.has_match(r"\bcompare\b|\bdifferen|\bagainst\b|\btwo (last|newest)\b"):
@@ -281,7 +281,7 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
         all_runs = tuple(r for r in all_runs if not r.is_demo) or all_runs
     if not named_runs and request.question.has_match(_FAILED_RUNS):
         return [_list_unconfirmed(all_runs)]
-    matching_runs = named_runs or [r for r in all_runs if _is_meant(r, request)] or list(all_runs)
+    matching_runs = named_runs or [r for r in all_runs if _matches_question(r, request)] or list(all_runs)
     lines = [f"- {_format_run(r)}" for r in matching_runs[1:MAX_SHOWN]] if not named_runs else []
     earlier_lines = (
         ["", "Earlier runs:", "", *lines] if lines and request.question.has_match(r"\bruns\b|\bexperiments\b") else []
@@ -290,7 +290,7 @@ async def describe_runs(request: AdviceRequest) -> list[Fact]:
         Fact(
             "\n".join([_format_run(matching_runs[0]), *earlier_lines]),
             f"run {matching_runs[0].id}",
-            (Proposal("reports", "shows its report"),),
+            (SuggestedAction("reports", "shows its report"),),
         ),
     ]
 
@@ -300,10 +300,10 @@ def _list_unconfirmed(all_runs: Sequence[ReportEntry]) -> Fact:
     unconfirmed_runs = [r for r in all_runs if r.status in _UNCONFIRMED_STATUSES]
     head = f"{len(unconfirmed_runs)} of {pluralize(len(all_runs), 'run')} ended without a confirmed hypothesis."
     lines = [f"- {_format_run(r)}" for r in unconfirmed_runs[:MAX_SHOWN]]
-    return Fact("\n".join([head, "", *lines]).strip(), "runs", (Proposal("reports", "shows their reports"),))
+    return Fact("\n".join([head, "", *lines]).strip(), "runs", (SuggestedAction("reports", "shows their reports"),))
 
 
-def _is_meant(run: ReportEntry, request: AdviceRequest) -> bool:
+def _matches_question(run: ReportEntry, request: AdviceRequest) -> bool:
     """Return whether the question names the run, by its title or by the fault in its id."""
     by_title = request.question.has_match(rf"\b{re.escape(run.experiment)}\b")
     name = run.id.partition("-")[2].replace("-", " ")
@@ -379,7 +379,9 @@ async def suggest_experiment(request: AdviceRequest) -> list[Fact]:
             text = (
                 f"Run the experiment `{experiment.name}`, which was never tried here. It tests: {experiment.hypothesis}"
             )
-            return [Fact(text, f"library: {experiment.name}", (Proposal("experiments", "shows it, and runs it"),))]
+            return [
+                Fact(text, f"library: {experiment.name}", (SuggestedAction("experiments", "shows it, and runs it"),))
+            ]
     rejected_runs = [r for r in latest_by_experiment.values() if r.status == "HYPOTHESIS_REJECTED"]
     return [
         Fact(

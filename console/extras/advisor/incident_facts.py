@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
-from console.model.diagnosis import Diagnosis, Proposal
+from console.model.diagnosis import Diagnosis, SuggestedAction
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.session_api import UnavailableError
@@ -53,7 +53,7 @@ async def describe_detection(request: AdviceRequest) -> list[Fact]:
         Fact(
             "\n".join([head, "", *rows]),
             format_live_source(incident.id),
-            (Proposal("timeline", "every event in order"),),
+            (SuggestedAction("timeline", "every event in order"),),
         )
     ]
 
@@ -89,7 +89,7 @@ async def describe_log(request: AdviceRequest) -> list[Fact]:
     if not names:
         return [Fact("Name the component whose log you want to see.", format_live_source("logs"))]
     details = await request.sources.read_details(names[0])
-    proposal = (Proposal(f"details {names[0]}", "the whole log, as it grows"),)
+    proposal = (SuggestedAction(f"details {names[0]}", "the whole log, as it grows"),)
     if details.error or not details.log:
         return [
             Fact(
@@ -118,7 +118,9 @@ def compare_explanations(request: AdviceRequest) -> list[Fact]:
         message.append("\n".join([lines[0], "", *lines[1:]]))
     ambiguity = verdict.ambiguity
     decide = (
-        (Proposal("decide", f"runs that test: {ambiguity.test}"),) if ambiguity is not None and ambiguity.probe else ()
+        (SuggestedAction("decide", f"runs that test: {ambiguity.test}"),)
+        if ambiguity is not None and ambiguity.probe
+        else ()
     )
     return (
         [Fact("\n\n".join(message), format_live_source(f"{incident.id}, judged by rules"), decide)] if message else []

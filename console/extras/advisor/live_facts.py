@@ -14,7 +14,7 @@ from console.model.component_health import (
     is_load_running,
     list_components,
 )
-from console.model.diagnosis import Proposal, format_confidence
+from console.model.diagnosis import SuggestedAction, format_confidence
 from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops, measure_stores_p99_ms
@@ -106,7 +106,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
     """
     verdict = view.verdicts.get(incident.id)
     name = incident.components[0] if len(incident.components) == 1 else ""
-    proposals = [Proposal(f"details {name}", "its container and its log")] if name else []
+    proposals = [SuggestedAction(f"details {name}", "its container and its log")] if name else []
     if verdict is None:
         findings_text = "; ".join(f.text for f in incident.findings[:3])
         return Fact(f"**{incident.component}**: {findings_text}.", format_live_source(incident.id), tuple(proposals))
@@ -120,7 +120,7 @@ def _explain_incident(incident: Incident, view: View, *, with_action: bool = Tru
         text += f"\n\nWhat to do: {verdict.action}{commands}"
     if verdict.ambiguity is not None:
         proposals.append(
-            Proposal("decide", f"runs a read-only test that tells {' from '.join(verdict.ambiguity.between)}")
+            SuggestedAction("decide", f"runs a read-only test that tells {' from '.join(verdict.ambiguity.between)}")
         )
     return Fact(
         text,
@@ -136,17 +136,17 @@ def _describe_own_fault(view: View, components: tuple[str, ...]) -> str:
 
 
 def _describe_end(injection: Injection, view: View) -> str:
-    """Return when an injection ends, as the end of a sentence."""
+    """Return when an injection ends, as the end of a message."""
     remaining_s = injection.expires_wall - view.wall
     if injection.state.stuck:
         return "could not be reverted; try it again"
     return f"ends by itself in {remaining_s:.0f} s" if remaining_s > 0 else "is being reverted"
 
 
-def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[Proposal, ...]:
+def propose_reverts(view: View, components: tuple[str, ...] = ()) -> tuple[SuggestedAction, ...]:
     """Propose to revert the injections of this console on these components, or on all."""
     own_injections = [i for i in view.active if not components or {t.service for t in i.targets} & set(components)]
-    return tuple(Proposal(f"revert {i.id}", f"reverts {i.kind} on {i.component}") for i in own_injections)
+    return tuple(SuggestedAction(f"revert {i.id}", f"reverts {i.kind} on {i.component}") for i in own_injections)
 
 
 def describe_cluster_state(request: AdviceRequest) -> list[Fact]:
@@ -214,7 +214,7 @@ def _describe_component(name: str, view: View) -> Fact:
     return Fact(
         f"**{name}**: {'; '.join(lines) or 'there are no data about it'}.",
         format_live_source(name),
-        (Proposal(f"details {name}", "everything known of it, and its log"),),
+        (SuggestedAction(f"details {name}", "everything known of it, and its log"),),
     )
 
 
@@ -246,7 +246,7 @@ def describe_members(request: AdviceRequest) -> list[Fact]:
             f"**{cluster.leader}** leads PD; {', '.join(followers) or 'nobody'} "
             f"{'follows' if len(followers) == 1 else 'follow'}.",
             format_live_source("PD"),
-            (Proposal(f"details {cluster.leader}"),),
+            (SuggestedAction(f"details {cluster.leader}"),),
         )
     ]
 
@@ -341,7 +341,7 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
             Fact(
                 f"No throughput is measured: {reason}.",
                 format_live_source("clients"),
-                (Proposal("load"),) if off else (),
+                (SuggestedAction("load"),) if off else (),
             )
         ]
     baseline = measure_baseline_ops(cluster)
@@ -359,7 +359,7 @@ def describe_load(request: AdviceRequest) -> list[Fact]:
         message += "; the stores have not told their present 99th percentile"
     if last is not None and last.p99_us is not None:
         message += f"; the 99th percentile since the client's start is {last.p99_us / 1000:.1f} ms"
-    switch = (Proposal("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
+    switch = (SuggestedAction("load", "starts or stops it"),) if request.question.has_match(r"\bload\b") else ()
     return [Fact(f"{message}.", format_live_source("clients"), switch)]
 
 
@@ -418,7 +418,7 @@ def _describe_key(name: str) -> list[Fact]:
     return [Fact("\n".join(lines), manual_lookup.KEYS_PAGE)]
 
 
-def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Proposal, ...]]]:
+def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[SuggestedAction, ...]]]:
     """Return what keeps the console from injecting, in the order in which its guard checks.
 
     Args:
@@ -434,7 +434,7 @@ def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[Propos
             f"The console is disarmed, so it injects nothing: {view.disarmed}. The kill switch `ctrl+r` does that "
             "after it has reverted every fault. Press `A` and give a reason; then `f` works again."
         )
-        return [(text, (Proposal("arm", "allows faults again, with a reason"),))]
+        return [(text, (SuggestedAction("arm", "allows faults again, with a reason"),))]
     if view.journal:
         return [(f"No fault can be injected, because the journal cannot be written: {view.journal}.", ())]
     targets = {t.service for i in view.active for t in i.targets}

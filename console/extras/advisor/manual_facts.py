@@ -8,7 +8,7 @@ from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.correct_diagnosis import find_answer_word, is_usually_invisible
-from console.model.diagnosis import Proposal
+from console.model.diagnosis import SuggestedAction
 from console.model.fault import Fault
 from console.model.fault_catalogue import FAULTS
 from console.sim.scenarios import Scenario, load_scenarios
@@ -80,7 +80,7 @@ def _find_client_effect(kind: str, request: AdviceRequest) -> str:
     return fitting_scenarios[0].signature.get("workload", "") if fitting_scenarios else ""
 
 
-def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ...]:
+def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[SuggestedAction, ...]:
     """Propose to inject the kind, but not in a drill or in a read-only session."""
     if request.cluster_view is None or request.cluster_view.read_only or request.sources.in_drill:
         return ()
@@ -95,7 +95,9 @@ def propose_injection(spec: Fault, request: AdviceRequest) -> tuple[Proposal, ..
     if match:
         unit_s = 60 if match[2].lower().startswith("m") else 1
         seconds = int(match[1]) * unit_s
-    return (Proposal(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),)
+    return (
+        SuggestedAction(f"inject {spec.kind} {target} {seconds}", "shows a preview first; the fault expires by itself"),
+    )
 
 
 def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:

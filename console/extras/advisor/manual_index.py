@@ -185,7 +185,7 @@ def _split_page(page: str, text: str) -> Iterator[Section]:
 
 
 def _convert_table_rows(parts: Iterator[str]) -> Iterator[str]:
-    """Turn each row of a table into a sentence with the names of its columns."""
+    """Turn each row of a table into a message with the names of its columns."""
     head: list[str] = []
     for part in parts:
         if not part.startswith("| "):

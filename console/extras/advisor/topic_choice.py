@@ -50,7 +50,7 @@ NAMED_KEY = "pressed"  # the detail of an example that names a key
 def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
     """Return one line if the question begins with a command that does not exist, else an empty text.
 
-    A path that begins a sentence, as in `/tmp is full`, is no command unless it resembles one.
+    A path that begins a message, as in `/tmp is full`, is no command unless it resembles one.
 
     Args:
         more: The caller's own commands, with their slash.

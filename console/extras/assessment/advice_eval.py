@@ -39,7 +39,7 @@ class ScoredAnswer:
     asks: str
     mode: str
     author: str  # the rules or the model
-    wrong: tuple[str, ...]  # a sentence for each mistake
+    wrong: tuple[str, ...]  # a message for each mistake
     text: str
 
     @property

@@ -66,7 +66,7 @@ class LearnerSession:
         self.now = session.now
         self.relax_polling = session.relax_polling
         self.watch_regions = session.watch_regions
-        self.set_reading = session.set_reading
+        self.set_own_reads = session.set_own_reads
         self.cancel_diagnosis = session.cancel_diagnosis
         self.run_deciding_test = session.run_deciding_test
         self.inspect_component = session.inspect_component

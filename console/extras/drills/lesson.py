@@ -273,7 +273,7 @@ class Lesson:
             self._last_reply = await repair_component(actor.lab, repair, component)
         except (RepairError, PlatformError) as problem:
             self._last_reply = f"{repair} {component}: {problem}"
-        self._session.report_act(self._last_reply)
+        self._session.report_action(self._last_reply)
 
     def _take_answer(self, text: str) -> str:
         if self._wants_repair:

@@ -33,7 +33,7 @@ def build_identity(lab: Lab) -> ClusterIdentity:
     return ClusterIdentity(lab.pd, _expected_cluster.get())
 
 
-async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
+async def request_pd(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     """Return the decoded answer; `path` is relative to PD's API. Raises PlatformError (`missing` for a 404).
 
     A request that changes something raises ClusterReplacedError in another cluster than the expected one.
@@ -41,7 +41,7 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
     if method == "GET":
         response = await lab.pd.request_any(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     else:
-        response = await build_identity(lab).ask_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
+        response = await build_identity(lab).request_pd(method, path, body, deadline_s=ORDER_TIMEOUT_S)
     if response.ok:
         return response.body
     is_unreachable = response.status in (0, PROXY_UNREACHABLE) or any(
@@ -52,7 +52,7 @@ async def ask(lab: Lab, method: str, path: str, body: Any = None) -> Any:
 
 async def find_leader(lab: Lab) -> str:
     """Return the name of PD's leader. Raises PlatformError."""
-    response = await ask(lab, "GET", "/leader")
+    response = await request_pd(lab, "GET", "/leader")
     if not isinstance(response, dict) or not response.get("name"):
         raise PlatformError("PD has no leader at present")
     return str(response["name"])

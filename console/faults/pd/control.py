@@ -72,7 +72,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    works_everywhere: ClassVar[bool] = True
+    is_platform_independent: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
         reachable = [c for c in await lab.list_reachable() if c.role is Role.PD and c.build_url(PD_PORT)]
@@ -84,7 +84,7 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
     """A fault that moves PD's leadership to another member; the revert moves it back."""
 
-    spec = FAULTS[FaultWord.LEADER_TRANSFER].done_by("POST /leader/transfer/{member}")
+    spec = FAULTS[FaultWord.LEADER_TRANSFER].with_mechanism("POST /leader/transfer/{member}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> TransferUndo:
         leader = await pd_admin.find_leader(lab)
@@ -98,7 +98,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         return {**build_undo(target), "from": leader, "to": followers[0]}
 
     async def apply(self, lab: Lab, undo: TransferUndo) -> None:
-        await pd_admin.ask(lab, "POST", f"/leader/transfer/{undo['to']}", {})
+        await pd_admin.request_pd(lab, "POST", f"/leader/transfer/{undo['to']}", {})
 
     async def check_effect(self, lab: Lab, undo: TransferUndo) -> str:
         try:
@@ -111,7 +111,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 
     async def revert(self, lab: Lab, undo: TransferUndo) -> None:
         if await pd_admin.find_leader(lab) != undo["from"]:
-            await pd_admin.ask(lab, "POST", f"/leader/transfer/{undo['from']}", {})
+            await pd_admin.request_pd(lab, "POST", f"/leader/transfer/{undo['from']}", {})
 
     async def verify(self, lab: Lab, undo: TransferUndo) -> list[Check]:
         try:
@@ -127,7 +127,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
 class Eviction(_ControlPlaneFault[StoreUndo]):
     """A fault that moves all region leaders away from one store."""
 
-    spec = FAULTS[FaultWord.EVICTION].done_by(f"POST /schedulers {_EVICT_SCHEDULER}")
+    spec = FAULTS[FaultWord.EVICTION].with_mechanism(f"POST /schedulers {_EVICT_SCHEDULER}")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreUndo:
         number = await lab.pd_queries.find_store_id(target.service)
@@ -136,7 +136,7 @@ class Eviction(_ControlPlaneFault[StoreUndo]):
         return {**build_undo(target), "store": number}
 
     async def apply(self, lab: Lab, undo: StoreUndo) -> None:
-        await pd_admin.ask(lab, "POST", "/schedulers", {"name": _EVICT_SCHEDULER, "store_id": undo["store"]})
+        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": _EVICT_SCHEDULER, "store_id": undo["store"]})
 
     async def check_effect(self, lab: Lab, undo: StoreUndo) -> str:
         if undo["store"] not in await list_evicted_stores(lab):
@@ -164,7 +164,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 
     def __init__(self, word: FaultWord) -> None:
         self._scheduler, *_ = SHUFFLE_SCHEDULERS[word]
-        super().__init__(FAULTS[word].done_by(f"POST /schedulers {self._scheduler}"))
+        super().__init__(FAULTS[word].with_mechanism(f"POST /schedulers {self._scheduler}"))
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> InstanceUndo:
         if await _is_running(lab, self._scheduler):
@@ -172,7 +172,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
         return build_undo(target)
 
     async def apply(self, lab: Lab, undo: InstanceUndo) -> None:
-        await pd_admin.ask(lab, "POST", "/schedulers", {"name": self._scheduler})
+        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": self._scheduler})
 
     async def check_effect(self, lab: Lab, undo: InstanceUndo) -> str:
         if not await _is_running(lab, self._scheduler):
@@ -200,7 +200,7 @@ class Shuffle(_ControlPlaneFault[InstanceUndo]):
 async def _remove_scheduler(lab: Lab, name: str) -> None:
     """Remove a scheduler, unless somebody was faster. Raises PlatformError."""
     try:
-        await pd_admin.ask(lab, "DELETE", f"/schedulers/{name}")
+        await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{name}")
     except PlatformError as error:
         if not error.missing:
             raise
@@ -208,7 +208,7 @@ async def _remove_scheduler(lab: Lab, name: str) -> None:
 
 async def list_schedulers(lab: Lab) -> list[str]:
     """Return the names of PD's schedulers. Raises PlatformError."""
-    names = await pd_admin.ask(lab, "GET", "/schedulers")
+    names = await pd_admin.request_pd(lab, "GET", "/schedulers")
     return names if isinstance(names, list) else []
 
 
@@ -219,7 +219,7 @@ async def _is_running(lab: Lab, scheduler: str) -> bool:
     """
     if scheduler in await list_schedulers(lab):
         return True
-    schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
+    schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
     stored = schedule.get("schedulers-v2") if isinstance(schedule, dict) else None
     if isinstance(stored, list):
         for entry in stored:
@@ -233,7 +233,7 @@ async def list_evicted_stores(lab: Lab) -> set[int]:
     if not await _is_running(lab, _EVICT_SCHEDULER):
         return set()
     try:
-        config = await pd_admin.ask(lab, "GET", f"/scheduler-config/{_EVICT_SCHEDULER}/list")
+        config = await pd_admin.request_pd(lab, "GET", f"/scheduler-config/{_EVICT_SCHEDULER}/list")
     except PlatformError as error:
         if error.missing:
             return set()
@@ -246,32 +246,34 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
     """A fault that stops all scheduling by PD; PD drops the setting by itself when its time is up."""
 
     ends_by_itself: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.SCHEDULING_STOPPED].done_by("POST /config?ttlSecond=... with every schedule limit 0")
+    spec = FAULTS[FaultWord.SCHEDULING_STOPPED].with_mechanism("POST /config?ttlSecond=... with every schedule limit 0")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> ScheduleUndo:
-        before = await pd_admin.ask(lab, "GET", "/config/schedule")
+        before = await pd_admin.request_pd(lab, "GET", "/config/schedule")
         limits = {k: before[k] for k in SCHEDULE_LIMITS if isinstance(before, dict) and k in before}
         return {**build_undo(target), "limits": limits, "seconds": int(spec.duration_s) + EXTRA_LIFETIME_S}
 
     async def apply(self, lab: Lab, undo: ScheduleUndo) -> None:
         zero = {f"schedule.{k}": 0 for k in undo["limits"]}
-        await pd_admin.ask(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero)
+        await pd_admin.request_pd(lab, "POST", f"/config?ttlSecond={undo['seconds']}", zero)
 
     async def check_effect(self, lab: Lab, undo: ScheduleUndo) -> str:
         # PD's stored configuration never shows a temporary value, so all that can be checked is that PD accepted it.
-        await pd_admin.ask(lab, "GET", "/config/schedule")
+        await pd_admin.request_pd(lab, "GET", "/config/schedule")
         return f"PD accepted {len(undo['limits'])} limits of 0 for {undo['seconds']} s"
 
     async def revert(self, lab: Lab, undo: ScheduleUndo) -> None:
-        await pd_admin.ask(lab, "POST", "/config?ttlSecond=0", {f"schedule.{k}": v for k, v in undo["limits"].items()})
+        await pd_admin.request_pd(
+            lab, "POST", "/config?ttlSecond=0", {f"schedule.{k}": v for k, v in undo["limits"].items()}
+        )
 
     async def verify(self, lab: Lab, undo: ScheduleUndo) -> list[Check]:
-        schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
+        schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
         wrong = [k for k, v in undo["limits"].items() if not isinstance(schedule, dict) or schedule.get(k) != v]
-        sentence = (
+        message = (
             f"{wrong[0]} is not as before" if wrong else "PD's schedule limits are as before, the temporary ones gone"
         )
-        return [Check(not wrong, sentence, final=not wrong)]
+        return [Check(not wrong, message, final=not wrong)]
 
     def describe_revert(self, undo: ScheduleUndo) -> str:
         return f"POST /config?ttlSecond=0 removes {len(undo['limits'])} temporary limits"
@@ -280,11 +282,11 @@ class SchedulingStopped(_ControlPlaneFault[ScheduleUndo]):
 class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     """A fault that limits the rate at which replicas move to and from a store to almost nothing."""
 
-    spec = FAULTS[FaultWord.STORE_LIMIT].done_by("POST /store/{id}/limit")
+    spec = FAULTS[FaultWord.STORE_LIMIT].with_mechanism("POST /store/{id}/limit")
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> StoreLimitUndo:
         number = await lab.pd_queries.find_store_id(target.service)
-        limits = await pd_admin.ask(lab, "GET", "/stores/limit")
+        limits = await pd_admin.request_pd(lab, "GET", "/stores/limit")
         before = limits.get(str(number)) if isinstance(limits, dict) else None
         if not isinstance(before, dict) or not before:
             raise PlatformError(f"PD gives no limits for store {number}, so they could not be restored")
@@ -292,10 +294,12 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
 
     async def apply(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in undo["before"]:
-            await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", {"type": kind, "rate": undo["rate"]})
+            await pd_admin.request_pd(
+                lab, "POST", f"/store/{undo['store']}/limit", {"type": kind, "rate": undo["rate"]}
+            )
 
     async def _read_limits(self, lab: Lab, undo: StoreLimitUndo) -> dict[str, float]:
-        limits = await pd_admin.ask(lab, "GET", "/stores/limit")
+        limits = await pd_admin.request_pd(lab, "GET", "/stores/limit")
         limit = limits.get(str(undo["store"])) if isinstance(limits, dict) else None
         return limit if isinstance(limit, dict) else {}
 
@@ -311,7 +315,7 @@ class StoreLimit(_ControlPlaneFault[StoreLimitUndo]):
     async def revert(self, lab: Lab, undo: StoreLimitUndo) -> None:
         for kind in self._list_changed_limits(await self._read_limits(lab, undo), undo):
             spec = {"type": kind, "rate": undo["before"][kind]}
-            await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/limit", spec)
+            await pd_admin.request_pd(lab, "POST", f"/store/{undo['store']}/limit", spec)
 
     def _list_changed_limits(self, limits: dict[str, float], undo: StoreLimitUndo) -> list[str]:
         return [k for k, v in undo["before"].items() if abs(limits.get(k, -1) - v) > RATE_TOLERANCE]

@@ -103,12 +103,12 @@ async def verify_down_time(lab: Lab, undo: SettingsUndo) -> list[Check]:
 
 
 async def _write_all(lab: Lab, of_pd: str, by_store: Mapping[str, Mapping[str, str]]) -> None:
-    write_pd = pd_admin.ask(lab, "POST", "/config", {f"schedule.{PD_SETTING}": of_pd})
+    write_pd = pd_admin.request_pd(lab, "POST", "/config", {f"schedule.{PD_SETTING}": of_pd})
     await finish_all((write_pd, write_raft_settings(lab, by_store)))
 
 
 async def _read_pd(lab: Lab) -> str:
-    return _read_duration("PD", read_mapping(await pd_admin.ask(lab, "GET", "/config/schedule")), PD_SETTING)
+    return _read_duration("PD", read_mapping(await pd_admin.request_pd(lab, "GET", "/config/schedule")), PD_SETTING)
 
 
 async def _read_store(lab: Lab, store: InstanceFacts) -> dict[str, str]:

@@ -53,13 +53,13 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    works_everywhere: ClassVar[bool] = True
+    is_platform_independent: ClassVar[bool] = True
 
     async def check_availability(self, lab: Lab) -> Availability:
         if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in await lab.list_reachable()):
             return Availability(False, "no PD member publishes its port 2379 where this console can reach it")
         try:
-            replication = await pd_admin.ask(lab, "GET", "/config/replicate")
+            replication = await pd_admin.request_pd(lab, "GET", "/config/replicate")
         except PlatformError as error:
             return Availability(False, str(error))
         if isinstance(replication, dict) and str(replication.get("enable-placement-rules")).lower() != "true":
@@ -70,7 +70,7 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 class PlacementConflict(_PlacementFault[RuleUndo]):
     """A placement rule that asks for one replica more than there are stores."""
 
-    spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].done_by(
+    spec = FAULTS[FaultWord.PLACEMENT_CONFLICT].with_mechanism(
         f"POST /config/rule in a rule group of its own ({RULE_GROUP}): one replica more than there are stores"
     )
 
@@ -85,7 +85,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 
     async def apply(self, lab: Lab, undo: RuleUndo) -> None:
         rule = {"group_id": RULE_GROUP, "id": undo["id"], "start_key": "", "end_key": "", "role": "voter", "count": 1}
-        await pd_admin.ask(lab, "POST", "/config/rule", rule)
+        await pd_admin.request_pd(lab, "POST", "/config/rule", rule)
 
     async def check_effect(self, lab: Lab, undo: RuleUndo) -> str:
         if not await self._has_rule(lab, undo):
@@ -97,12 +97,12 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 
     async def revert(self, lab: Lab, undo: RuleUndo) -> None:
         if await self._has_rule(lab, undo):
-            await pd_admin.ask(lab, "DELETE", f"/config/rule/{RULE_GROUP}/{undo['id']}")
+            await pd_admin.request_pd(lab, "DELETE", f"/config/rule/{RULE_GROUP}/{undo['id']}")
 
     async def verify(self, lab: Lab, undo: RuleUndo) -> list[Check]:
         exists = await self._has_rule(lab, undo)
-        sentence = "PD still lists the rule" if exists else "PD's placement rules are as before"
-        return [Check(not exists, sentence, final=not exists)]
+        message = "PD still lists the rule" if exists else "PD's placement rules are as before"
+        return [Check(not exists, message, final=not exists)]
 
     async def _has_rule(self, lab: Lab, undo: RuleUndo) -> bool:
         return any(rule.get("id") == undo["id"] for rule in await list_rules(lab, RULE_GROUP))
@@ -114,7 +114,7 @@ class PlacementConflict(_PlacementFault[RuleUndo]):
 class MissingLabel(_PlacementFault[LabelUndo]):
     """A fault that removes a store's location label, so that PD cannot tell where the store is."""
 
-    spec = FAULTS[FaultWord.MISSING_LABEL].done_by(
+    spec = FAULTS[FaultWord.MISSING_LABEL].with_mechanism(
         "DELETE /store/{id}/label: the first location label the store has, else its first label"
     )
 
@@ -139,7 +139,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         }
 
     async def apply(self, lab: Lab, undo: LabelUndo) -> None:
-        await pd_admin.ask(lab, "DELETE", f"/store/{undo['store']}/label", undo["label"])
+        await pd_admin.request_pd(lab, "DELETE", f"/store/{undo['store']}/label", undo["label"])
 
     async def check_effect(self, lab: Lab, undo: LabelUndo) -> str:
         if await self._read_label(lab, undo) is not None:
@@ -151,7 +151,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
     async def revert(self, lab: Lab, undo: LabelUndo) -> None:
         if await self._read_label(lab, undo) != undo["value"]:
-            await pd_admin.ask(lab, "POST", f"/store/{undo['store']}/label", {undo["label"]: undo["value"]})
+            await pd_admin.request_pd(lab, "POST", f"/store/{undo['store']}/label", {undo["label"]: undo["value"]})
 
     async def verify(self, lab: Lab, undo: LabelUndo) -> list[Check]:
         is_restored = await self._read_label(lab, undo) == undo["value"]
@@ -161,7 +161,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
         return [Check(is_restored, f"store {undo['store']} ({undo['service']}): {state}", final=is_restored)]
 
     async def _read_label(self, lab: Lab, undo: LabelUndo) -> str | None:
-        response = await pd_admin.ask(lab, "GET", f"/store/{undo['store']}")
+        response = await pd_admin.request_pd(lab, "GET", f"/store/{undo['store']}")
         store = response.get("store") if isinstance(response, dict) else None
         labels = store.get("labels") if isinstance(store, dict) else None
         matching_labels = [
@@ -175,7 +175,7 @@ class MissingLabel(_PlacementFault[LabelUndo]):
 
 async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
     """Return PD's placement rules, of one group or all of them. Raises PlatformError."""
-    response = await pd_admin.ask(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
+    response = await pd_admin.request_pd(lab, "GET", f"/config/rules/group/{group}" if group else "/config/rules")
     return [rule for rule in response if isinstance(rule, dict)] if isinstance(response, list) else []
 
 

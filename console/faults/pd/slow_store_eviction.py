@@ -18,7 +18,7 @@ from typing import Any, Final
 from console.faults.kind import Check, SettingsUndo, Undo, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.health_problems import SLOW_SCORE, may_be_held
 from console.model.platform import PlatformError
 from console.tikv.pd_responses import reduce_slow_stores
@@ -87,7 +87,7 @@ async def describe_eviction(lab: Lab, undo: Undo) -> str:
         return ""
     if store is None:
         return ""
-    seconds = parse_whole(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
+    seconds = parse_int(config.get("recovery-duration")) or DEFAULT_RECOVERY_S
     end = datetime.fromtimestamp(time.time() + seconds, UTC)
     verb = "probably keeps" if _hides_stores(config) else "keeps"
     return (
@@ -104,7 +104,7 @@ def _build_command(seconds: int) -> str:
 async def _read_config(lab: Lab) -> dict[str, Any] | None:
     """Return the scheduler's settings and stores; None if it does not run. Raises PlatformError."""
     try:
-        config = await pd_admin.ask(lab, "GET", f"{CONFIG_PATH}/list")
+        config = await pd_admin.request_pd(lab, "GET", f"{CONFIG_PATH}/list")
     except PlatformError as error:
         if error.missing:
             return None
@@ -139,7 +139,7 @@ async def _find_held_store(lab: Lab, undo: Undo, config: dict[str, Any]) -> dict
         return None
     rows = await lab.pd_queries.list_stores()
     if _hides_stores(config):  # This PD does not name its store, so the store's own signs have to tell.
-        held_stores = [r["id"] for r in rows if may_be_held(parse_whole(r["slow_score"]), parse_whole(r["leaders"]))]
+        held_stores = [r["id"] for r in rows if may_be_held(parse_int(r["slow_score"]), parse_int(r["leaders"]))]
     return next(
         (r for r in rows if r["id"] in held_stores and (is_load or r["component"] == undo.get("service"))), None
     )
@@ -151,7 +151,7 @@ async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> 
         return ""
     deadline = read_loop_time() + SCORE_TIMEOUT_S
     while read_loop_time() < deadline and (store := await _find_held_store(lab, undo, config)):
-        if (parse_whole(store["slow_score"]) or 0) < SLOW_SCORE:
+        if (parse_int(store["slow_score"]) or 0) < SLOW_SCORE:
             return str(store["component"])
         await asyncio.sleep(POLL_S)
     return ""
@@ -159,7 +159,7 @@ async def _wait_for_releasable(lab: Lab, undo: Undo, config: dict[str, Any]) -> 
 
 async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
     try:
-        await pd_admin.ask(lab, "DELETE", f"/schedulers/{SCHEDULER}")
+        await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")
     except PlatformError as error:
         if not error.missing:  # another process may revert the same fault
             raise
@@ -170,10 +170,10 @@ async def _renew_scheduler(lab: Lab, settings: dict[str, int]) -> None:
 async def _restore_scheduler(lab: Lab, settings: dict[str, int]) -> None:
     """Add the scheduler unless it runs, give it these settings and read them back. Raises PlatformError."""
     try:
-        await pd_admin.ask(lab, "POST", "/schedulers", {"name": SCHEDULER})
+        await pd_admin.request_pd(lab, "POST", "/schedulers", {"name": SCHEDULER})
     except PlatformError:
         if await _read_config(lab) is None:
             raise
-    await pd_admin.ask(lab, "POST", f"{CONFIG_PATH}/config", settings)
+    await pd_admin.request_pd(lab, "POST", f"{CONFIG_PATH}/config", settings)
     if _get_settings(await _read_config(lab) or {}) != settings:
         raise PlatformError(f"PD has not taken the settings {json.dumps(settings)}")

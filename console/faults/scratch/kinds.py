@@ -145,7 +145,7 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
 class LyingDisk(DestructiveFault):
     """A loss of power under a disk that has acknowledged syncs which it had not carried out."""
 
-    spec = FAULTS[FaultWord.LYING_DISK].done_by(
+    spec = FAULTS[FaultWord.LYING_DISK].with_mechanism(
         "a copy of the frozen store's folder; later SIGKILL, the copy in place of the folder, and a start"
     )
 
@@ -173,7 +173,7 @@ class LyingDisk(DestructiveFault):
 class FullSnapshots(DestructiveFault):
     """A folder of snapshots on a file system that is full, while the rest of the store has room."""
 
-    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].done_by("its folder `snap` becomes a link to a full tmpfs of 4 kB")
+    spec = FAULTS[FaultWord.SNAPSHOTS_FULL].with_mechanism("its folder `snap` becomes a link to a full tmpfs of 4 kB")
 
     async def check_availability(self, lab: Lab) -> Availability:
         record = await lab.find_scratch()
@@ -198,7 +198,9 @@ class FullSnapshots(DestructiveFault):
 class DamagedFile(DestructiveFault):
     """Bytes of a store's file that have changed while it was down."""
 
-    spec = FAULTS[FaultWord.DAMAGED_FILE].done_by(f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start")
+    spec = FAULTS[FaultWord.DAMAGED_FILE].with_mechanism(
+        f"SIGKILL, {DAMAGE_BYTES} random bytes into one file, and a start"
+    )
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec) -> DestructiveUndo:
         undo = await super().plan(lab, target, spec)

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.scratch import ScratchSpec
 from console.model.text import clean_line
 from console.tikv.pd_client import PdClient
@@ -65,11 +65,11 @@ async def _list_stores(pd: PdClient) -> list[int] | None:
     stores = [
         read_mapping(read_mapping(row).get("store")) for row in read_list(read_mapping(response.body).get("stores"))
     ]
-    return [parse_whole(store.get("id")) or 0 for store in stores if store.get("state_name") == "Up"]
+    return [parse_int(store.get("id")) or 0 for store in stores if store.get("state_name") == "Up"]
 
 
 async def _read_replicas(pd: PdClient, spec: ScratchSpec) -> int:
-    wanted_replicas = parse_whole(
+    wanted_replicas = parse_int(
         read_mapping((await pd.request_any("GET", "/config/replicate")).body).get("max-replicas")
     )
     return min(wanted_replicas or spec.replicas, spec.stores)

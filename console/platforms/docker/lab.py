@@ -14,7 +14,7 @@ from typing import Any
 from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import SourceSink
 from console.settings import Settings
@@ -116,7 +116,7 @@ class DockerLab(Lab):
         return None
 
     async def count_cores(self) -> int | None:
-        return parse_whole((await self.request_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
+        return parse_int((await self.request_once(f"info of {self.host}", self.engine.read_info)).get("NCPU"))
 
     async def list_instances(self) -> list[InstanceFacts]:
         return await self.compose.list_containers()

@@ -81,7 +81,7 @@ async def _narrow_to_cluster(lab: DockerLab, wanted: LabSelector) -> DockerLab:
 async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
     """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
 
-    async def ask(engine: Engine) -> dict[str, bool]:
+    async def find_on(engine: Engine) -> dict[str, bool]:
         try:
             async with asyncio.timeout(timeout_s):
                 return await find_projects(engine, build_component_map(wanted.settings))
@@ -92,7 +92,7 @@ async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout
 
     is_allowed_by_project: dict[str, bool] = {}
     failures: list[OpenError] = []
-    for response in await asyncio.gather(*map(ask, engines), return_exceptions=True):
+    for response in await asyncio.gather(*map(find_on, engines), return_exceptions=True):
         if isinstance(response, OpenError):
             failures.append(response)
         elif isinstance(response, BaseException):

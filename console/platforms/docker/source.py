@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
@@ -221,7 +221,7 @@ class _EngineWatch:
 
 
 def _read_count(values: Mapping[str, Any], name: str) -> int:
-    return parse_whole(values.get(name)) or 0
+    return parse_int(values.get(name)) or 0
 
 
 def _trim_event(event: Mapping[str, Any], host: str) -> dict[str, Any]:

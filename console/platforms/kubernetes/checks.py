@@ -71,7 +71,7 @@ TUNNEL_PERMISSIONS = tuple(
 
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     """Check permissions, consent and every kind of fault. Raises PlatformError if the API server does not answer."""
-    version = read_mapping(await lab.pods.api.ask("GET", "/version"))
+    version = read_mapping(await lab.pods.api.request("GET", "/version"))
     server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
     ways = PROXY_PERMISSIONS if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
@@ -96,7 +96,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
 
 
 async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]:
-    async def ask(permission: Permission) -> bool:
+    async def is_allowed(permission: Permission) -> bool:
         resource, _, subresource = permission.resource.partition("/")
         attributes = {
             "verb": permission.verb,
@@ -109,10 +109,10 @@ async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]
             "kind": "SelfSubjectAccessReview",
             "spec": {"resourceAttributes": {**attributes, "namespace": lab.pods.namespace}},
         }
-        response = read_mapping(await lab.pods.api.ask("POST", REVIEWS_PATH, body))
+        response = read_mapping(await lab.pods.api.request("POST", REVIEWS_PATH, body))
         return read_mapping(response.get("status")).get("allowed") is True
 
-    return list(await asyncio.gather(*(ask(r) for r in permissions)))
+    return list(await asyncio.gather(*(is_allowed(r) for r in permissions)))
 
 
 def _describe_permissions(missing: Sequence[Permission]) -> list[DoctorCheck]:
@@ -134,7 +134,7 @@ async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
     """Explain that the namespace has no cluster: an API server lists the pods of one that does not exist as none."""
     location = f"the namespace {lab.pods.namespace}"
     try:
-        await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
+        await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
     except PlatformError as error:
         if error.missing:
             return DoctorCheck("pods", False, f"{location} does not exist", "name another one: --namespace NS")
@@ -190,8 +190,8 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
     """Compare the nodes' container runtime with the one that chaos-daemon expects: Docker, unless it was set."""
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/daemonsets/chaos-daemon"
     try:
-        nodes = read_mapping(await lab.pods.api.ask("GET", "/api/v1/nodes"))
-        daemon = read_mapping(await lab.pods.api.ask("GET", path))
+        nodes = read_mapping(await lab.pods.api.request("GET", "/api/v1/nodes"))
+        daemon = read_mapping(await lab.pods.api.request("GET", path))
     except PlatformError:
         hint = "without rights on nodes and on its namespace it cannot be compared with the nodes' runtime"
         return DoctorCheck("chaos-daemon", None, hint)
@@ -210,8 +210,8 @@ async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
     """Report a Chaos Mesh that leaves this namespace alone, if its settings may be read. A dry run passes there."""
     path = f"/apis/apps/v1/namespaces/{DAEMON_NAMESPACE}/deployments/chaos-controller-manager"
     try:
-        controller = read_mapping(await lab.pods.api.ask("GET", path))
-        namespace = read_mapping(await lab.pods.api.ask("GET", f"/api/v1/namespaces/{lab.pods.namespace}"))
+        controller = read_mapping(await lab.pods.api.request("GET", path))
+        namespace = read_mapping(await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}"))
     except PlatformError:
         return []
     settings = [e for c in _list_containers(controller) for e in read_list(c.get("env"))]

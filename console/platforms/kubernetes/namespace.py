@@ -70,7 +70,7 @@ class KubePods:
         Without the right to do so nothing may be injected. Raises PlatformError if the API server does not answer.
         """
         try:
-            response = read_mapping(await self.api.ask("GET", f"/api/v1/namespaces/{self.namespace}"))
+            response = read_mapping(await self.api.request("GET", f"/api/v1/namespaces/{self.namespace}"))
         except PlatformError as error:
             if error.retryable:
                 raise
@@ -82,7 +82,7 @@ class KubePods:
         """Return the labels of a node; none without the right to list nodes. They are read once."""
         if node and node not in self._labels_by_node and self._may_list_nodes:
             try:
-                response = read_mapping(await self.api.ask("GET", "/api/v1/nodes", headers=NAMES_ONLY))
+                response = read_mapping(await self.api.request("GET", "/api/v1/nodes", headers=NAMES_ONLY))
             except PlatformError as error:
                 if error.retryable:
                     return {}
@@ -94,7 +94,7 @@ class KubePods:
 
     async def list_pods(self) -> tuple[list[Mapping[str, Any]], str]:
         """Return all pods of the namespace, and the version from which a watch goes on. Raises PlatformError."""
-        response = read_mapping(await self.api.ask("GET", self.path, deadline_s=30.0))
+        response = read_mapping(await self.api.request("GET", self.path, deadline_s=30.0))
         pods = [read_mapping(p) for p in read_list(response.get("items"))]
         self.last_list = pods, str(read_mapping(response.get("metadata")).get("resourceVersion", ""))
         return self.last_list
@@ -137,7 +137,7 @@ class KubePods:
     async def find_pod(self, name: str) -> InstanceFacts | None:
         """Return the present pod of this name, which may be another one than before; None if there is none."""
         try:
-            pod = read_mapping(await self.api.ask("GET", f"{self.path}/{name}"))
+            pod = read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
         except PlatformError as error:
             if error.missing:
                 return None
@@ -147,7 +147,9 @@ class KubePods:
     async def delete_pod(self, name: str, uid: str, grace_s: int) -> None:
         """Delete exactly this pod, not another one of its name. Raises PlatformError."""
         options = {"gracePeriodSeconds": grace_s, "preconditions": {"uid": uid}}
-        await self.api.ask("DELETE", f"{self.path}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions", **options})
+        await self.api.request(
+            "DELETE", f"{self.path}/{name}", {"apiVersion": "v1", "kind": "DeleteOptions", **options}
+        )
 
     def get_pod(self, uid: str) -> Mapping[str, Any]:
         """Return a pod as it was listed last. Raises PlatformError for an unknown one."""
@@ -162,7 +164,7 @@ class KubePods:
     async def inspect(self, container: str) -> Mapping[str, Any]:
         """Return the API server's whole description of a pod."""
         name = _get_name(self.get_pod(container))
-        return read_mapping(await self.api.ask("GET", f"{self.path}/{name}"))
+        return read_mapping(await self.api.request("GET", f"{self.path}/{name}"))
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         """Return the last lines of the main container's output."""

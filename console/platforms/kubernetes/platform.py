@@ -108,7 +108,7 @@ class KubePlatform(Platform[KubeLab]):
             lab = KubeLab.create(pods, wanted.settings)
             await _require_one_cluster(lab)
             lab.is_simulated = SIMULATED_API in str(
-                read_mapping(await pods.api.ask("GET", "/version")).get("gitVersion")
+                read_mapping(await pods.api.request("GET", "/version")).get("gitVersion")
             )
         except Exception as error:
             await pods.close()

@@ -8,7 +8,7 @@ from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import ROLE_BY_CLIENT_PORT, ROLE_BY_FAMILY, Role
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.text import clean_line
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, list_advertised_addresses
@@ -73,10 +73,10 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
         ),
         running=bool(running),
         paused=False,
-        exit_code=parse_whole(last.get("exitCode")) or 0,
+        exit_code=parse_int(last.get("exitCode")) or 0,
         oom=last.get("reason") == "OOMKilled",
         started_at=str(running.get("startedAt") or last.get("startedAt") or ""),
-        restart_count=parse_whole(state.get("restartCount")) or 0,
+        restart_count=parse_int(state.get("restartCount")) or 0,
         restart_policy=str(spec.get("restartPolicy", "")),
         pid=0,
         network_mode="host" if spec.get("hostNetwork") is True else "",

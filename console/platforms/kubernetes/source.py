@@ -76,7 +76,7 @@ class PodSource:
     async def _check_server(self) -> None:
         while True:
             try:
-                await self._pods.api.ask("GET", "/version", deadline_s=CHECK_PERIOD_S)
+                await self._pods.api.request("GET", "/version", deadline_s=CHECK_PERIOD_S)
                 self._health.report_ok()
             except PlatformError as error:
                 if error.status != TOO_MANY_REQUESTS:

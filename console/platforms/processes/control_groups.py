@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 
@@ -82,5 +82,5 @@ def would_lose_limits(group: str) -> bool:
 
 def _has_limit(file: Path) -> bool:
     with contextlib.suppress(OSError):
-        return 0 < (parse_whole(file.read_text().split()[0]) or 0) < NO_LIMIT
+        return 0 < (parse_int(file.read_text().split()[0]) or 0) < NO_LIMIT
     return False

@@ -238,7 +238,7 @@ def _name_microservice(command: Sequence[str]) -> str:
 
 
 def describe_running() -> str:
-    """Return a sentence about the cluster that runs here, or an empty text."""
+    """Return a message about the cluster that runs here, or an empty text."""
     roles = [server.instance.role for server in find_servers()]
     if Role.PD not in roles:
         return ""

@@ -30,7 +30,7 @@ from .tiup import TIMER_MARGIN_S
 
 
 class HostNeed(NamedTuple):
-    """Something that faults need of a host. Each text follows the name of the host in a sentence."""
+    """Something that faults need of a host. Each text follows the name of the host in a message."""
 
     script: str  # succeeds if it is there
     present: str

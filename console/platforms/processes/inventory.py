@@ -70,7 +70,7 @@ class Inventory:
         return tuple(dict.fromkeys(row.instance.host for server_id, row in rows if server_id not in self._departed))
 
     def list_notes(self) -> list[str]:
-        """Return a sentence for each difference between the file and the servers that are watched."""
+        """Return a message for each difference between the file and the servers that are watched."""
         notes = []
         if unwatched_roles := self.deployment.unwatched:
             notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched_roles)}")

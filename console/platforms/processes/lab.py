@@ -25,7 +25,7 @@ from console.faults.kind import InjectionSpec
 from console.faults.lab import Lab, ProcessControl
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
 from console.model.crash import LoggedEnd
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.observation import PLATFORM, Observation
 from console.model.platform import PlatformError
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
@@ -280,24 +280,24 @@ def parse_blocks(text: str) -> list[dict[str, str]]:
 def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
     """Return the limits that `SHOW_LIMITS` has printed, by the names that a flight record has; 0 is none."""
     quota, _, period = shown.get("cpu.max", "").partition(" ")
-    memory = parse_whole(shown.get("memory.max") or shown.get("memory.limit_in_bytes")) or 0
+    memory = parse_int(shown.get("memory.max") or shown.get("memory.limit_in_bytes")) or 0
     return {
-        "CpuQuota": max(0, parse_whole(quota or shown.get("cpu.cfs_quota_us")) or 0),
-        "CpuPeriod": parse_whole(period or shown.get("cpu.cfs_period_us")) or 0,
+        "CpuQuota": max(0, parse_int(quota or shown.get("cpu.cfs_quota_us")) or 0),
+        "CpuPeriod": parse_int(period or shown.get("cpu.cfs_period_us")) or 0,
         "Memory": memory if memory < NO_LIMIT else 0,
     }
 
 
 def emit_usage(sink: SourceSink, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
     """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
-    throttled_us = parse_whole(shown.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
-    throttled_ns = parse_whole(shown.get("throttled_time")) or 1000 * throttled_us
+    throttled_us = parse_int(shown.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
+    throttled_ns = parse_int(shown.get("throttled_time")) or 1000 * throttled_us
     counters = {
         "cpu_total_ns": int(cpu_s * 1e9),
         "mem": memory,
         "mem_limit": read_limits(shown)["Memory"],
         "throttled_ns": throttled_ns,
-        "throttled_periods": parse_whole(shown.get("nr_throttled")) or 0,
-        "disk_written": parse_whole(shown.get("write_bytes")) or 0,
+        "throttled_periods": parse_int(shown.get("nr_throttled")) or 0,
+        "disk_written": parse_int(shown.get("write_bytes")) or 0,
     }
     sink.emit(Observation(sink.clock.now(), PLATFORM, f"stats/{name}", counters))

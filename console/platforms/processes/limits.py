@@ -10,7 +10,7 @@ from typing import ClassVar, NamedTuple, NotRequired
 from console.faults.kind import InjectionSpec, require_instance
 from console.faults.process import ReturnPlan
 from console.model.fault_catalogue import FAULTS
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
@@ -98,7 +98,7 @@ class Limit(HostFault[LimitUndo]):
         files = _LIMIT_FILES[word]
         controller = files.v2.controller
         group_output = await _read_group(lab, target, word)
-        if not parse_whole(group_output.get("processes")):
+        if not parse_int(group_output.get("processes")):
             raise PlatformError(f"the host of {target.service} has no control groups with the controller {controller}")
         home = check_group(group_output["group"])
         is_v2 = group_output.get("version") == "2"
@@ -233,7 +233,7 @@ def _format_limit(
     word: FaultWord, spec: InjectionSpec, shown: dict[str, str], *, is_v2: bool, is_alone: bool
 ) -> _LimitText:
     if word is FaultWord.CPU:
-        own_period = parse_whole(shown.get("period")) if is_alone else None  # a new group has the default
+        own_period = parse_int(shown.get("period")) if is_alone else None  # a new group has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if is_v2 else str(quota))
@@ -247,15 +247,15 @@ def _format_limit(
 
 
 LIMIT_KINDS = (
-    Limit(FAULTS[FaultWord.CPU].done_by("a CPU quota on a control group")),
+    Limit(FAULTS[FaultWord.CPU].with_mechanism("a CPU quota on a control group")),
     Limit(
-        FAULTS[FaultWord.MEMORY].done_by(
+        FAULTS[FaultWord.MEMORY].with_mechanism(
             "a memory limit on its control group",
             about="The memory limit is lowered, of a process that is alone in its control group.",
         )
     ),
     Limit(
-        FAULTS[FaultWord.DISK_SLOW].done_by(
+        FAULTS[FaultWord.DISK_SLOW].with_mechanism(
             "a limit of writes on a control group", about="Direct and synchronous writes are slowed."
         )
     ),

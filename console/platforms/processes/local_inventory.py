@@ -15,7 +15,7 @@ from console.tikv.pd_client import PdClient
 
 from . import discovery, membership
 from .discovery import LocalServer, ProcessId, ServerSpec
-from .ports import OwnPorts, is_listening_elsewhere, list_held, locate_instance
+from .ports import PortTracker, is_listening_elsewhere, list_bound_addresses, locate_instance
 from .roster import read_roster, update_roster
 
 # Given the known servers, it returns the users whose processes may join the cluster; None for all.
@@ -30,7 +30,7 @@ class LocalInventory:
         self._pd = pd
         self.lock = asyncio.Lock()
         self.servers: dict[str, LocalServer] = {}  # by id
-        self.ports = OwnPorts()
+        self.ports = PortTracker()
         self.strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._microservices: list[str] = []  # the names of those of PD that run here
         self._departed: dict[ProcessId, ServerSpec] = {}  # the servers that have left, by their last process
@@ -46,7 +46,7 @@ class LocalInventory:
         return server_id not in self.servers and any(server_id == gone.id for gone in self._departed.values())
 
     def list_notes(self) -> list[str]:
-        """Return a sentence for each kind of server that runs here, and that the console cannot watch in full."""
+        """Return a message for each kind of server that runs here, and that the console cannot watch in full."""
         notes = []
         if self._microservices:
             notes.append(f"the console does not watch PD's microservices: {', '.join(self._microservices)}")
@@ -207,7 +207,7 @@ class _OwnPd:
         if server.instance.role is not Role.STORE or not await asyncio.to_thread(is_listening_elsewhere, server):
             return server
         status_by_address = await membership.map_status_addresses(self._client, self._located)
-        bound_addresses = await asyncio.to_thread(list_held, server, status_by_address)
+        bound_addresses = await asyncio.to_thread(list_bound_addresses, server, status_by_address)
         if len(bound_addresses) != 1:
             return server
         (address,) = bound_addresses

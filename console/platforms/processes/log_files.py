@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
@@ -63,7 +63,7 @@ async def read_remote_end(shell: Shell, path: str, offset: int, most: int) -> Fi
         return None
     size, _, rest = output.partition("\n")
     written, _, text = rest.partition("\n")
-    end = FileEnd(parse_whole(size) or 0, _parse_seconds(written), text)
+    end = FileEnd(parse_int(size) or 0, _parse_seconds(written), text)
     is_rotated = end.size < offset
     start = max(0 if is_rotated else offset, end.size - most)
     last_page = end.size - PAGE_BYTES

@@ -41,7 +41,7 @@ class Membership(NamedTuple):
     departed: frozenset[str] = frozenset()  # they were taken out of it
 
 
-async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdResponse:
+async def _request(pd: PdClient, member: ServerSpec, path: str, post: Any = None) -> PdResponse:
     url = f"{pd.tls.scheme}://{member.status}"
     pd.tls.add_names(url, member.addresses)
     return await pd.request_member(member.name, url, "GET" if post is None else "POST", path, post)
@@ -49,7 +49,7 @@ async def _ask(pd: PdClient, member: ServerSpec, path: str, post: Any = None) ->
 
 async def request_cluster_id(pd: PdClient, member: ServerSpec) -> ClusterIdResponse:
     """Ask one member for the id of its cluster."""
-    response = await _ask(pd, member, f"{PD_API}/members")
+    response = await _request(pd, member, f"{PD_API}/members")
     cluster_id = read_cluster_id(response.body)
     if cluster_id.isascii() and cluster_id.isdecimal():  # it becomes the name of a file
         return ClusterIdResponse(cluster_id)
@@ -83,9 +83,9 @@ async def wait_for_cluster_ids(pd: PdClient, members: Sequence[ServerSpec]) -> l
         await asyncio.sleep(ID_RETRY_S)
 
 
-async def _ask_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
+async def _request_first(pd: PdClient, members: Iterable[ServerSpec], path: str, post: Any = None) -> Any:
     """Return the first good response of the members; None if there is none. A frozen member delays no other."""
-    tasks = [asyncio.create_task(_ask(pd, member, path, post)) for member in members]
+    tasks = [asyncio.create_task(_request(pd, member, path, post)) for member in members]
     try:
         for next_response in asyncio.as_completed(tasks):
             if (response := await next_response).ok:
@@ -103,7 +103,7 @@ async def list_store_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> s
 
 async def map_status_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
     """Return the status address of each of PD's stores by its own address, without the tombstones."""
-    stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores"))
+    stores = _read_stores(await _request_first(pd, members, f"{PD_API}/stores"))
     return {
         _read_store_address(store): complete_address(str(store.get("status_address") or ""), "", Role.STORE.traits.port)
         for store in stores
@@ -112,7 +112,7 @@ async def map_status_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> d
 
 
 async def _list_tombstone_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
-    stores = _read_stores(await _ask_first(pd, members, f"{PD_API}/stores?state=2"))
+    stores = _read_stores(await _request_first(pd, members, f"{PD_API}/stores?state=2"))
     return {_read_store_address(store) for store in stores if store.get("state_name") == TOMBSTONE_STATE}
 
 
@@ -126,7 +126,7 @@ def _read_store_address(store: Mapping[str, Any]) -> str:
 
 async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> dict[str, str]:
     """Return PD's name of a member by each address that it advertises; none if no member answers."""
-    body = await _ask_first(pd, members, f"{PD_API}/members")
+    body = await _request_first(pd, members, f"{PD_API}/members")
     rows = map(read_mapping, read_list(read_mapping(body).get("members")))
     return {
         complete_address(str(url), "", Role.PD.traits.port): str(row.get("name"))
@@ -137,7 +137,7 @@ async def map_member_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> d
 
 async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set[str]:
     """Return the addresses of the TiDBs that hold a lease in PD."""
-    body = await _ask_first(pd, members, "/v3/kv/range", build_sql_servers_query())
+    body = await _request_first(pd, members, "/v3/kv/range", build_sql_servers_query())
     try:
         return {complete_address(row["addr"], "", 0) for row in reduce_sql_servers(body) if row["alive"]}
     except (ResponseError, ValueError):

@@ -116,7 +116,7 @@ class NetworkFault(HostFault[NetworkUndo]):
     """A cut between servers, or a fault of all packets of one: partition, flapping, loss, latency."""
 
     def __init__(self, word: FaultWord, mechanism: str, about: str = "") -> None:
-        super().__init__(FAULTS[word].done_by(mechanism, about=about))
+        super().__init__(FAULTS[word].with_mechanism(mechanism, about=about))
         self.needs = ("root", "nftables", "queue") if word is FaultWord.LATENCY else ("root", "nftables")
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> NetworkUndo:

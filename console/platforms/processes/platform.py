@@ -82,7 +82,7 @@ def _as_process_lab(lab: Lab) -> ProcessLab:
 def _build_signal_kind(
     word: FaultWord, base: type[process.ProcessKind], mechanism: str, **texts: str
 ) -> process.ProcessKind:
-    return base(FAULTS[word].done_by(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
+    return base(FAULTS[word].with_mechanism(mechanism, **texts), ProcessLab.platform, _ProcessHooks())
 
 
 _STOP_MECHANISM = "SIGTERM, then SIGKILL after the grace"

@@ -1,4 +1,4 @@
-"""Where the ports of a server really are: by the sockets of a local process, or by trial from this machine."""
+"""Where the ports of a server really are: by the sockets of a local process, or by connecting from this machine."""
 
 from __future__ import annotations
 
@@ -17,41 +17,50 @@ from .discovery import ANY_HOSTS, LocalServer, ProcessId, ServerSpec, complete_a
 CONNECT_DEADLINE_S = 1.0
 
 
-class OwnPorts:
+class PortTracker:
     """The ports that local servers hold.
 
-    TiKV runs on without a status port that is taken, so the one in its command may be another program's. A server is
+    TiKV keeps running when its status port is taken, so the port in its command may be another program's. A server is
     therefore asked only at a port that it, or its last process, was seen to hold.
     """
 
     def __init__(self) -> None:
-        self._status: dict[str, str] = {}  # by id; empty for a server that has no such port
-        self._listening: dict[str, str] = {}  # by id, the port of its clients
-        self._holders: set[ProcessId] = set()  # the processes that hold their status port
-        self._portless: set[ProcessId] = set()  # those that serve clients without it
+        self._status_addresses: dict[str, str] = {}  # by id; empty for a server that has no such port
+        self._client_addresses: dict[str, str] = {}  # by id, the port of its clients
+        self._with_status_port: set[ProcessId] = set()  # the processes that hold their status port
+        self._without_status_port: set[ProcessId] = set()  # those that serve clients without it
 
     def get_instance(self, server: LocalServer) -> ServerSpec:
         """Return a server with the addresses at which it was found to listen."""
         instance = server.instance
-        status = self._status.get(instance.id, instance.status)
-        return replace(instance, status=status, listening=self._listening.get(instance.id, instance.listening))
+        status = self._status_addresses.get(instance.id, instance.status)
+        return replace(instance, status=status, listening=self._client_addresses.get(instance.id, instance.listening))
 
     def lacks_status_port(self, server: LocalServer) -> bool:
         """Return whether a server runs, and has no status port at which it could be asked."""
-        return server.process in self._portless and not self.get_instance(server).status
+        return server.process in self._without_status_port and not self.get_instance(server).status
 
     def update(self, servers: Sequence[LocalServer]) -> None:
         """Look at the sockets of the servers whose status port is in doubt. It blocks."""
-        unverified_servers = [s for s in servers if s.process not in self._holders or not s.process.find_process()]
-        self._holders = {server.process for server in servers} - {server.process for server in unverified_servers}
-        self._portless = set()
+        unverified_servers = [
+            s for s in servers if s.process not in self._with_status_port or not s.process.find_process()
+        ]
+        self._with_status_port = {server.process for server in servers} - {
+            server.process for server in unverified_servers
+        }
+        self._without_status_port = set()
         claims = Counter(server.instance.status for server in servers)
         for server in unverified_servers:
             self._locate(server, is_ambiguous=claims[server.instance.status] > 1)
-        bound_addresses = {self._status[s.instance.id] for s in servers if s.process in self._holders}
+        bound_addresses = {
+            self._status_addresses[s.instance.id] for s in servers if s.process in self._with_status_port
+        }
         for server in unverified_servers:
-            if server.process not in self._holders and self._status[server.instance.id] in bound_addresses:
-                self._status[server.instance.id] = ""
+            if (
+                server.process not in self._with_status_port
+                and self._status_addresses[server.instance.id] in bound_addresses
+            ):
+                self._status_addresses[server.instance.id] = ""
 
     def _locate(self, server: LocalServer, *, is_ambiguous: bool) -> None:
         """Find the ports on which a server really listens.
@@ -62,17 +71,19 @@ class OwnPorts:
         instance = server.instance
         sockets = _list_listening(server.process)
         if sockets is None:
-            self._status.setdefault(instance.id, "" if is_ambiguous else instance.status)
+            self._status_addresses.setdefault(instance.id, "" if is_ambiguous else instance.status)
             return
         if bound_address := _find_bound(instance.listening or instance.dialled[0], sockets):
-            self._listening[instance.id] = bound_address
+            self._client_addresses[instance.id] = bound_address
         if status := _find_bound(instance.status, sockets):
-            self._status[instance.id] = status
-            self._holders.add(server.process)
+            self._status_addresses[instance.id] = status
+            self._with_status_port.add(server.process)
             return
-        self._status.setdefault(instance.id, "")  # one that starts again opens the port of its last process soon
+        self._status_addresses.setdefault(
+            instance.id, ""
+        )  # one that starts again opens the port of its last process soon
         if bound_address:
-            self._portless.add(server.process)
+            self._without_status_port.add(server.process)
 
 
 def locate_instance(server: LocalServer) -> ServerSpec:
@@ -88,7 +99,7 @@ def is_listening_elsewhere(server: LocalServer) -> bool:
     return bool(sockets) and not _find_bound(server.instance.listening, sockets)
 
 
-def list_held(server: LocalServer, addresses: Iterable[str]) -> list[str]:
+def list_bound_addresses(server: LocalServer, addresses: Iterable[str]) -> list[str]:
     """Return those addresses that a process may be listening at. It blocks."""
     sockets = _list_listening(server.process) or ()
     return [address for address in addresses if _find_bound(address, sockets) == address]

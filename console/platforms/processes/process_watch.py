@@ -20,7 +20,7 @@ import psutil
 
 from console.boundary import caps
 from console.model.crash import SIGNAL_BASE
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.tikv.crash_log import SHUTDOWN_PATTERN, START_MARK
 
 from .discovery import LocalServer, ProcessId
@@ -278,5 +278,5 @@ class OomCounter:
 def _read_oom_kills(file: Path) -> int | None:
     with contextlib.suppress(OSError):
         if match := re.search(r"^oom_kill (\d+)$", file.read_text(), re.MULTILINE):
-            return parse_whole(match[1])
+            return parse_int(match[1])
     return None

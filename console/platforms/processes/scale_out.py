@@ -44,7 +44,9 @@ class ProcessJoinUndo(JoinUndo):
 class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
     """The new store has free ports at the target's address. Its files are touched only as the target's user."""
 
-    spec = FAULTS[FaultWord.SCALE_OUT].done_by("the store's program once more, with an empty folder beside its data")
+    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism(
+        "the store's program once more, with an empty folder beside its data"
+    )
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         if isinstance(lab, LocalLab):

@@ -67,7 +67,7 @@ class Shell:
 
     @property
     def title(self) -> str:
-        """The host in a sentence."""
+        """The host in a message."""
         return self.host or "this machine"
 
     async def arm_timer(self, injection: str, seconds: int, undo: str, *, as_root: bool, helper: str = "") -> None:

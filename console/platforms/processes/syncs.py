@@ -88,7 +88,7 @@ class DiskHang(SyncFault):
     """Holds every sync."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_HANG].done_by("strace holds each fsync and fdatasync of the process")
+    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism("strace holds each fsync and fdatasync of the process")
 
     def build_change(self, undo: HostSyncUndo) -> str:
         return f"delay_enter={undo['seconds']:d}000000"
@@ -100,7 +100,7 @@ class DiskHang(SyncFault):
 class DiskError(SyncFault):
     """Fails every sync with EIO."""
 
-    spec = FAULTS[FaultWord.DISK_ERROR].done_by("strace fails each fsync and fdatasync of the process with EIO")
+    spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace fails each fsync and fdatasync of the process with EIO")
 
     def build_change(self, undo: HostSyncUndo) -> str:
         return "error=EIO"

@@ -91,7 +91,7 @@ class TiupLab(lab.ProcessLab):
         await self.inventory.reload_if_changed()
         hosts = self.hosts
         responses = await asyncio.gather(
-            *(self.ask_host(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
+            *(self.list_host_units(host, PATIENT_DEADLINE_S) for host in hosts), return_exceptions=True
         )
         listed_instances: list[InstanceFacts] = []
         failures: dict[str, PlatformError] = {}
@@ -119,7 +119,7 @@ class TiupLab(lab.ProcessLab):
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
         if container not in self.inventory.deployment.servers:
             return None
-        responses = await self.ask_host(self.get_instance(container).host, PATIENT_DEADLINE_S)
+        responses = await self.list_host_units(self.get_instance(container).host, PATIENT_DEADLINE_S)
         return next((unit.facts for unit in responses if unit.facts.id == container), None)
 
     async def _confirm_cluster_id(self, listed: Iterable[InstanceFacts]) -> None:
@@ -144,7 +144,7 @@ class TiupLab(lab.ProcessLab):
         self.cluster_id = best.cluster_id
         self.id_failure = best.failure
 
-    async def ask_host(self, host: str, deadline_s: float) -> list[ShownUnit]:
+    async def list_host_units(self, host: str, deadline_s: float) -> list[ShownUnit]:
         """Return all servers that `meta.yaml` lists on a host. Raises PlatformError."""
         rows = self.inventory.deployment.servers
         unit_by_id = {server_id: row.unit for server_id, row in rows.items() if row.instance.host == host}
@@ -252,7 +252,7 @@ class _HostWatch:
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
         while True:
             try:
-                responses = await self._lab.ask_host(host, ANSWER_DEADLINE_S)
+                responses = await self._lab.list_host_units(host, ANSWER_DEADLINE_S)
             except PlatformError:
                 await self._publish(host, self._list_unobservable(host))
                 raise

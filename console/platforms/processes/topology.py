@@ -21,7 +21,7 @@ from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file, read_text_file
 from console.boundary.yaml_text import decode_yaml
 from console.model.component import SERVER_ROLES, Role
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 from console.tikv.address import join_address, split_address
@@ -258,6 +258,6 @@ def _read_word(value: object, place: str, pattern: re.Pattern[str]) -> str:
 
 
 def _read_port(value: object, place: str) -> int:
-    if (port := parse_whole(value)) is None or not 0 < port < 1 << 16:
+    if (port := parse_int(value)) is None or not 0 < port < 1 << 16:
         raise ValueError(f"{place}: {str(value)[:60]!r} is no port")
     return port

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from console.model.crash import SIGNAL_BASE
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.observe.instance_facts import InstanceFacts
 
 from .lab import SHOW_LIMITS, read_limits
@@ -32,7 +32,7 @@ _RESIDENT_PAGES_FIELD = 21
 
 def read_pid(shown: Mapping[str, str]) -> int:
     """Return the main process of a unit; 0 if it has none."""
-    return parse_whole(shown.get("MainPID")) or 0
+    return parse_int(shown.get("MainPID")) or 0
 
 
 def add_unit_state(server: InstanceFacts, unit: str, shown: Mapping[str, str]) -> InstanceFacts:
@@ -72,16 +72,16 @@ def read_cpu_seconds(shown: Mapping[str, str]) -> float:
 def read_memory_bytes(shown: Mapping[str, str]) -> int:
     """Return the resident memory of the process of a unit. `shown` includes the block on its host."""
     pages = _read_stat_field(shown, _RESIDENT_PAGES_FIELD) or 0
-    return pages * (parse_whole(shown.get("page")) or 0)
+    return pages * (parse_int(shown.get("page")) or 0)
 
 
 def _read_stat_field(shown: Mapping[str, str], field: int) -> int | None:
     fields = shown.get("stat", "").split()
-    return parse_whole(fields[field]) if field < len(fields) else None
+    return parse_int(fields[field]) if field < len(fields) else None
 
 
 def _read_exit_code(shown: Mapping[str, str]) -> int:
-    status = parse_whole(shown.get("ExecMainStatus")) or 0
+    status = parse_int(shown.get("ExecMainStatus")) or 0
     is_signal = status != 0 and shown.get("ExecMainCode") != _EXITED_CODE
     return SIGNAL_BASE + status if is_signal else status
 
@@ -93,5 +93,5 @@ def _read_start(shown: Mapping[str, str]) -> str:
         started = datetime.strptime(timestamp, "%a %Y-%m-%d %H:%M:%S UTC").replace(tzinfo=UTC)
     except ValueError:
         return ""
-    monotonic_us = parse_whole(shown.get("ExecMainStartTimestampMonotonic")) or 0
+    monotonic_us = parse_int(shown.get("ExecMainStartTimestampMonotonic")) or 0
     return started.replace(microsecond=monotonic_us % 1_000_000).isoformat()

@@ -51,7 +51,7 @@ class ShownSession:
     def watch_regions(self, is_watching: bool) -> None:
         """Do nothing: the regions are those that were recorded."""
 
-    def set_reading(self, is_wanted: bool) -> str:
+    def set_own_reads(self, is_wanted: bool) -> str:
         """Refuse: the reads are those that were recorded."""
         del is_wanted
         return "this is a record: it has the reads of its session"

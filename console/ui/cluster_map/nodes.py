@@ -330,7 +330,7 @@ def _describe_service(view: View, status: ClusterStatus) -> Span:
     if status.is_unknown:
         return ("unknown", "dim")
     if status.client_state is not None:
-        words = status.client_state.words.removeprefix("clients ")
+        words = status.client_state.summary.removeprefix("clients ")
         if series.present_loss is not None and not series.present_loss.stall.present_s:
             words = f"{format_count(round_to_two_digits(series.intervals[-1].ops))} ops/s, {words}"
         return (words, IMPACT_TONES[status.client_state.impact])

@@ -73,7 +73,7 @@ def find_shown_run(view: View) -> DiagnosisRun | None:
 
 
 def list_unseen_faults(view: View) -> list[str]:
-    """Return a sentence for each present fault that nothing shows; if none is present, for the last one."""
+    """Return a message for each present fault that nothing shows; if none is present, for the last one."""
     if build_cluster_status(view).is_unknown:
         return []
     present = [timer for timer in view.timers if timer.running] or view.timers[-1:]
@@ -100,7 +100,7 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     if cause.reverted is None:
         chosen_author = _choose_author(view)
         return chosen_author and replace(chosen_author, severity=status.raise_severity(chosen_author.severity))
-    clients = f" {status.client_state.words.capitalize()}." if status.client_state is not None else ""
+    clients = f" {status.client_state.summary.capitalize()}." if status.client_state is not None else ""
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
     )

@@ -154,8 +154,8 @@ class ReportList(Listing):
 
     def build_rows(self, columns: int) -> list[Row]:
         if not self.entries:
-            sentence = self.problem or "No experiment has been run on this machine yet; e lists what can be run."
-            return [Row(EMPTY_LINE), Row(line((sentence, "dim")))]
+            message = self.problem or "No experiment has been run on this machine yet; e lists what can be run."
+            return [Row(EMPTY_LINE), Row(line((message, "dim")))]
         table = fit_grid(REPORT_COLUMNS, columns, grows="experiment")
         rows = (Row(table.build_row(_build_cells(e, e.id in self.marked)), e.id) for e in self.entries)
         passing_rows = filter_rows(rows, self.filter_text)

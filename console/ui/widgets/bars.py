@@ -200,7 +200,7 @@ def build_bars(view: View, columns: int, *, has_status: bool = False) -> list[Li
         out += build_check_bar(view.cluster.consistency, columns)
     if view.chapter is not None:
         caption = build_chapter_bar(view.chapter, columns, view.now)
-        rows = 2 if columns >= WIDE_SCREEN[0] else 3  # enough for a sentence, so that the panes keep their places
+        rows = 2 if columns >= WIDE_SCREEN[0] else 3  # enough for a message, so that the panes keep their places
         out += [*caption, *[EMPTY_LINE] * (rows - len(caption))]
     if view.playback is not None:
         out += build_playback_bar(view.playback, columns)

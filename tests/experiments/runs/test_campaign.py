@@ -66,7 +66,7 @@ class CampaignSession:
     def now(self) -> float:
         return self.t
 
-    def report_act(self, text: str) -> None:
+    def report_action(self, text: str) -> None:
         self.notes.append(text)
 
     async def execute(

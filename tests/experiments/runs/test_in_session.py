@@ -50,7 +50,7 @@ class ExperimentSession:
     def view(self) -> Any:
         return SimpleNamespace(cluster=self.cluster)
 
-    def report_act(self, text: str) -> None:
+    def report_action(self, text: str) -> None:
         self.notes.append(text)
 
     def start_task(self, name: str, work: Coroutine[Any, Any, object]) -> None:

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from console.extras.watch.chat.slash_commands import build_commands
 from console.extras.watch.chats import ChatAdvisor
-from console.model.diagnosis import Advice, DiagnosisStatus, Proposal
+from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.session.live import Session
 from tests.ui import fakes
 
@@ -23,7 +23,7 @@ class TwoStepAdvisor:
         self.given.append((question, mode))
         yield Advice(question, mode, text="It ")
         yield Advice(question, mode, status=DiagnosisStatus.DONE, text="It stands.", sources=("pd0",),
-                     proposals=(Proposal("details tikv1"),))  # fmt: skip
+                     proposals=(SuggestedAction("details tikv1"),))  # fmt: skip
 
 
 async def test_the_last_word_counts_with_its_sources_and_what_may_be_typed() -> None:

@@ -25,7 +25,7 @@ MAX_PAGES = 30  # GitHub lists 3,000 files of a pull request at most
 _MENTION_SIGN = re.compile(r"(?<![\w`])@(?=\w)")  # a name in a log must not notify anybody
 
 
-def ask_github(settings: GitHubSettings, token: str, method: str, path: str, body: Any = None) -> Any:
+def request_github(settings: GitHubSettings, token: str, method: str, path: str, body: Any = None) -> Any:
     """Send one request; `path` begins after the repository's name. Blocks. Raises ApiError."""
     headers = {
         "Authorization": f"Bearer {token}",
@@ -38,7 +38,7 @@ def ask_github(settings: GitHubSettings, token: str, method: str, path: str, bod
 def list_items(settings: GitHubSettings, token: str, path: str) -> Iterator[Mapping[str, Any]]:
     """Yield the items of a list, page by page. Blocks. Raises ApiError."""
     for page in range(1, MAX_PAGES + 1):
-        items = read_list(ask_github(settings, token, "GET", f"{path}?per_page={PAGE_ITEMS}&page={page}"))
+        items = read_list(request_github(settings, token, "GET", f"{path}?per_page={PAGE_ITEMS}&page={page}"))
         yield from map(read_mapping, items)
         if len(items) < PAGE_ITEMS:
             return
@@ -52,7 +52,7 @@ def prepare_text(text: str) -> str:
 def open_issue(settings: GitHubSettings, token: str, title: str, body: str) -> str:
     """Open an issue and return its address. Blocks. Raises ApiError."""
     issue = {"title": clean_line(title, 250), "body": prepare_text(body)}
-    answer = read_mapping(ask_github(settings, token, "POST", "issues", issue))
+    answer = read_mapping(request_github(settings, token, "POST", "issues", issue))
     issue_url = clean_line(answer.get("html_url") or "", 300)
     if not issue_url:
         raise ApiError("the answer has no address of the issue")

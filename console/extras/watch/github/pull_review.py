@@ -20,11 +20,11 @@ from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import check_material
 from console.model.diagnosis import AttachedFile
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.text import clean_line, escape_markdown
 from console.settings import GitHubSettings
 
-from .github_api import ask_github, list_items, prepare_text
+from .github_api import list_items, prepare_text, request_github
 
 REVIEWED_ACTIONS = ("opened", "reopened", "ready_for_review", "synchronize")
 COMPOSE_KIND = "a Compose file"
@@ -48,7 +48,7 @@ class PullRequest:
 def find_pull_request(body: Mapping[str, Any]) -> PullRequest | None:
     """Return the pull request of a delivery if it is ready to be reviewed."""
     pull = read_mapping(body.get("pull_request"))
-    number = parse_whole(pull.get("number"))
+    number = parse_int(pull.get("number"))
     head = str(read_mapping(pull.get("head")).get("sha") or "")
     if body.get("action") not in REVIEWED_ACTIONS or pull.get("draft") or not number or not head.isalnum():
         return None
@@ -101,7 +101,7 @@ def _review_file(settings: GitHubSettings, token: str, pull: PullRequest, file: 
     Raises ApiError, and ValueError for a file that cannot be read.
     """
     name = str(file["filename"])
-    answer = read_mapping(ask_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
+    answer = read_mapping(request_github(settings, token, "GET", f"contents/{quote(name)}?ref={pull.head}"))
     if answer.get("encoding") == "none" or "content" not in answer:
         raise ValueError("GitHub sent no content, as for a file of more than 1 MB")
     text = decode_text(base64.b64decode(str(answer["content"])), caps.GITHUB_ANSWER)
@@ -124,12 +124,12 @@ def _write_comment(settings: GitHubSettings, token: str, pull: PullRequest, text
     comments = f"issues/{pull.number}/comments"
     earlier_comments = list_items(settings, token, comments)
     own_comment_id = next(
-        (parse_whole(c.get("id")) for c in earlier_comments if str(c.get("body", "")).startswith(COMMENT_MARK)), None
+        (parse_int(c.get("id")) for c in earlier_comments if str(c.get("body", "")).startswith(COMMENT_MARK)), None
     )
     if own_comment_id:
         try:
-            return ask_github(settings, token, "PATCH", f"issues/comments/{own_comment_id}", {"body": text})
+            return request_github(settings, token, "PATCH", f"issues/comments/{own_comment_id}", {"body": text})
         except ApiError as error:
             if error.status not in (403, 404):  # somebody else's, who copied the mark
                 raise
-    return ask_github(settings, token, "POST", comments, {"body": text})
+    return request_github(settings, token, "POST", comments, {"body": text})

@@ -118,9 +118,9 @@ def _describe_cause(tail: Sequence[str]) -> str:
     causes = [f"{', '.join(sorted(set(named)))}: {reason}" if named else reason for reason, named in services.items()][
         -MAX_CAUSES:
     ]
-    sentence = " | ".join(causes) or (tail[-1].strip() if tail else "no output")
-    if "rlimit" in sentence:
-        sentence += "; the engine may not give so many open files: NOFILE=<its hard limit> chaos-console up"
-    if "NanoCPUs" in sentence:
-        sentence += "; the engine cannot give that CPU limit: TIKV_CPUS=0 chaos-console up sets none"
-    return sentence
+    message = " | ".join(causes) or (tail[-1].strip() if tail else "no output")
+    if "rlimit" in message:
+        message += "; the engine may not give so many open files: NOFILE=<its hard limit> chaos-console up"
+    if "NanoCPUs" in message:
+        message += "; the engine cannot give that CPU limit: TIKV_CPUS=0 chaos-console up sets none"
+    return message

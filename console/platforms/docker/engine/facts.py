@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
@@ -159,7 +159,7 @@ def _list_published_ports(ports: Mapping[str, Any], where: EngineEndpoint) -> di
     for port, bindings in ports.items():
         if isinstance(bindings, list):
             for binding in bindings:
-                number = parse_whole(str(read_mapping(binding).get("HostPort", "")))
+                number = parse_int(str(read_mapping(binding).get("HostPort", "")))
                 address = str(read_mapping(binding).get("HostIp", "")) or "0.0.0.0"  # noqa: S104 - what the engine says it bound
                 if number is None or (where.remote and re.match(r"^(127\.|::1$|localhost)", address)):
                     continue

@@ -42,7 +42,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DUPLICATE_STORE].done_by(
+    spec = FAULTS[FaultWord.DUPLICATE_STORE].with_mechanism(
         "a second container of the store's image and command, with an empty folder, at the same address"
     )
 
@@ -86,7 +86,7 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
     async def revert(self, lab: DockerLab, undo: TwinUndo) -> None:
         await lab.engine.remove(build_helper_name(undo["id"], TWIN_ROLE))
         for number in await self._list_accepted_twins(lab, undo):
-            await pd_admin.ask(lab, "DELETE", f"/store/{number}?force")
+            await pd_admin.request_pd(lab, "DELETE", f"/store/{number}?force")
 
     async def verify(self, lab: DockerLab, undo: TwinUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
@@ -104,7 +104,7 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     outlives_instance: ClassVar[bool] = True
     writes_to_cluster: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CORRUPT_RECORD].done_by(
+    spec = FAULTS[FaultWord.CORRUPT_RECORD].with_mechanism(
         "eight canary records through `go-ycsb shell`, one of them overwritten without updating its checksum"
     )
 
@@ -142,12 +142,12 @@ class CorruptRecord(FaultKind[DockerLab, MarkedUndo]):
 
     async def verify(self, lab: DockerLab, undo: MarkedUndo) -> list[Check]:
         record_count = await self._count_records(lab, undo)
-        sentence = (
+        message = (
             f"{record_count} canary records are left"
             if record_count
             else "the canary records were whole again, and are removed"
         )
-        return [Check(not record_count, sentence, final=not record_count)]
+        return [Check(not record_count, message, final=not record_count)]
 
     async def _count_records(self, lab: DockerLab, undo: MarkedUndo) -> int:
         try:

@@ -116,11 +116,11 @@ async def _find_pd_drift(lab: DockerLab) -> list[str]:
     ]
     running = await list_schedulers(lab)
     drifts += [f"PD runs {scheduler}" for scheduler, _ in SHUFFLE_SCHEDULERS.values() if scheduler in running]
-    schedule = await pd_admin.ask(lab, "GET", "/config/schedule")
+    schedule = await pd_admin.request_pd(lab, "GET", "/config/schedule")
     if isinstance(schedule, dict):
         drifts += [f"PD's {k} is 0" for k in SCHEDULE_LIMITS if schedule.get(k) == 0]
     try:
-        rates: Any = await pd_admin.ask(lab, "GET", "/stores/limit")
+        rates: Any = await pd_admin.request_pd(lab, "GET", "/stores/limit")
     except PlatformError as error:
         if error.status != NO_RATES_STATUS:
             raise

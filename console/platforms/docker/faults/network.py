@@ -44,7 +44,7 @@ class PartitionUndo(InstanceUndo):
 class Partition(FaultKind[DockerLab, PartitionUndo]):
     """A fault that disconnects the container from all its networks; the revert restores its names and addresses."""
 
-    spec = FAULTS[FaultWord.PARTITION].done_by("docker network disconnect, from every network it is on")
+    spec = FAULTS[FaultWord.PARTITION].with_mechanism("docker network disconnect, from every network it is on")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> PartitionUndo:
         # Podman does not say which addresses were fixed, and gives a new one to who comes back without.

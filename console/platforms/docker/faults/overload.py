@@ -51,8 +51,8 @@ class _SecondClient(FaultKind[DockerLab, SecondContainerUndo]):
 
     async def verify(self, lab: DockerLab, undo: SecondContainerUndo) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        sentence = "the second client is still there" if helpers else "the second client is gone"
-        return [Check(not helpers, sentence, final=not helpers)]
+        message = "the second client is still there" if helpers else "the second client is gone"
+        return [Check(not helpers, message, final=not helpers)]
 
     def describe_revert(self, undo: SecondContainerUndo) -> str:
         return f"docker rm -f {build_helper_name(undo['id'], 'load')}"
@@ -78,7 +78,7 @@ def add_properties(entry: Sequence[str], command: Sequence[str], properties: Seq
 class Overload(_SecondClient):
     """A second client with many more threads, unthrottled or at a given rate."""
 
-    spec = FAULTS[FaultWord.OVERLOAD].done_by(
+    spec = FAULTS[FaultWord.OVERLOAD].with_mechanism(
         "a second go-ycsb of the same image with many threads, and no target unless a rate is given"
     )
 
@@ -89,7 +89,7 @@ class Overload(_SecondClient):
 class HotKeys(_SecondClient):
     """A second client whose requests all go to one record, and so to one region and one store."""
 
-    spec = FAULTS[FaultWord.HOT_KEYS].done_by("a second go-ycsb whose requests all go to one record")
+    spec = FAULTS[FaultWord.HOT_KEYS].with_mechanism("a second go-ycsb whose requests all go to one record")
 
     def build_properties(self, spec: InjectionSpec) -> list[str]:
         # go-ycsb's own hotspot takes a share of the records, whose keys are hashed, so it would load all regions.

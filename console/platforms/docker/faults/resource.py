@@ -96,7 +96,7 @@ class CpuQuota(_LimitFault[CpuUndo]):
     """A fault that limits the container to a fraction of one core."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU].done_by("docker update: CPU quota of the container")
+    spec = FAULTS[FaultWord.CPU].with_mechanism("docker update: CPU quota of the container")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> CpuUndo:
         share = spec.params["percent"] / 100
@@ -164,7 +164,7 @@ def _format_cpu_limit(limits: dict[str, int], target: InstanceFacts) -> str:
 class MemoryLimit(_LimitFault[MemoryUndo]):
     """A memory limit below what the process needs: the kernel may kill the process, and the revert then starts it."""
 
-    spec = FAULTS[FaultWord.MEMORY].done_by("docker update: memory limit of the container")
+    spec = FAULTS[FaultWord.MEMORY].with_mechanism("docker update: memory limit of the container")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> MemoryUndo:
         before = target.limits.get("Memory", 0)
@@ -200,8 +200,8 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
             return [Check(False, f"{facts.service}: {wrong}", final=False)]
-        sentence = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
-        return [Check(True, sentence), *await check_running(lab, undo)]
+        message = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
+        return [Check(True, message), *await check_running(lab, undo)]
 
     def describe_revert(self, undo: MemoryUndo) -> str:
         return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a start where it was killed"
@@ -224,8 +224,8 @@ class _HelperFault(FaultKind[DockerLab, HelperUndoT]):
 
     async def _check_helper_removed(self, lab: DockerLab, undo: HelperUndoT) -> list[Check]:
         helpers = await lab.engine.list_containers({HELPER_LABEL: undo["id"]})
-        sentence = "a helper is still there" if helpers else "no helper of this injection is left"
-        return [Check(not helpers, sentence, final=not helpers)]
+        message = "a helper is still there" if helpers else "no helper of this injection is left"
+        return [Check(not helpers, message, final=not helpers)]
 
 
 class _HelperPlan(HelperUndo, closed=True):
@@ -271,7 +271,7 @@ class CpuStress(_HelperFault[StressUndo]):
     """
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU_STRESS].done_by("busy loops of a helper that run in the target's control group")
+    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism("busy loops of a helper that run in the target's control group")
 
     async def check_availability(self, lab: DockerLab) -> Availability:
         return await _check_control_groups(lab)
@@ -322,7 +322,7 @@ class CpuStress(_HelperFault[StressUndo]):
 class DiskFill(_HelperFault[FillUndo]):
     """A fault that fills the target's volume with one file."""
 
-    spec = FAULTS[FaultWord.DISK_FULL].done_by(
+    spec = FAULTS[FaultWord.DISK_FULL].with_mechanism(
         "one file on the target's data volume, written by a helper that mounts it"
     )
 
@@ -387,7 +387,7 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
     """A limit on the target's write rate to its data device, set in its control group."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_SLOW].done_by(
+    spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
         "write bandwidth limit in the target's block I/O control group, set through a helper"
     )
 

@@ -43,7 +43,7 @@ class ContainerJoinUndo(JoinUndo, second_container.SecondContainerUndo):
 class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
     """The new store gets the next free name, such as `tikv3`, on the target's network."""
 
-    spec = FAULTS[FaultWord.SCALE_OUT].done_by("a container of the store's image, with an empty folder")
+    spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a container of the store's image, with an empty folder")
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerJoinUndo:
         if lab.pd.tls.scheme != "http":

@@ -153,7 +153,7 @@ class PacketLoss(NamespaceFault):
     """A fault that drops a random share of packets."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("iptables",), ("statistic",))
-    spec = FAULTS[FaultWord.LOSS].done_by("iptables statistic match, DROP of a random share")
+    spec = FAULTS[FaultWord.LOSS].with_mechanism("iptables statistic match, DROP of a random share")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["loss", _get_direction(spec), f"{spec.params['percent']:g}"]
@@ -163,7 +163,7 @@ class Latency(NamespaceFault):
     """A delay for every packet that leaves the target."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("netem", "nfqueue"), ("netem", "python"))
-    spec = FAULTS[FaultWord.LATENCY].done_by(
+    spec = FAULTS[FaultWord.LATENCY].with_mechanism(
         "netem where the kernel has it, else NFQUEUE and a delayer (about 2,000 packets/s at most)"
     )
 
@@ -179,7 +179,7 @@ class Reorder(NamespaceFault):
     """A delay for most packets, so that the others overtake them."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = Latency.needs
-    spec = FAULTS[FaultWord.REORDER].done_by(
+    spec = FAULTS[FaultWord.REORDER].with_mechanism(
         "netem reorder where the kernel has it, else the NFQUEUE delayer letting some packets pass"
     )
 
@@ -204,7 +204,7 @@ class Bandwidth(NamespaceFault):
     """A limit on the rate at which data leaves the target."""
 
     needs: ClassVar[tuple[tuple[str, ...], ...]] = (("tbf",),)
-    spec = FAULTS[FaultWord.BANDWIDTH].done_by("tc tbf at the target's interface, on the way out")
+    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism("tc tbf at the target's interface, on the way out")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["rate", f"{int(spec.params['rate'])}"]
@@ -223,7 +223,7 @@ class Bandwidth(NamespaceFault):
 class DnsFailure(NamespaceFault):
     """A fault that blocks name resolution; open connections are not affected."""
 
-    spec = FAULTS[FaultWord.DNS].done_by("iptables DROP to the engine's resolver and to port 53")
+    spec = FAULTS[FaultWord.DNS].with_mechanism("iptables DROP to the engine's resolver and to port 53")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["dns"]
@@ -232,7 +232,7 @@ class DnsFailure(NamespaceFault):
 class Flapping(NamespaceFault):
     """A cut that comes and goes faster than PD reports a store as disconnected."""
 
-    spec = FAULTS[FaultWord.FLAPPING].done_by("iptables DROP of everything, on and off in turn, by the helper")
+    spec = FAULTS[FaultWord.FLAPPING].with_mechanism("iptables DROP of everything, on and off in turn, by the helper")
 
     async def build_arguments(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> list[str]:
         return ["flap", f"{int(spec.params['on'])}", f"{int(spec.params['off'])}"]
@@ -244,16 +244,20 @@ async def _has_netem(lab: DockerLab) -> bool:
 
 
 SHAPING_KINDS: tuple[NamespaceFault, ...] = (
-    Cut(FAULTS[FaultWord.ISOLATE_PD].done_by(_DROP_MECHANISM.format("every PD address"))),
-    Cut(FAULTS[FaultWord.ISOLATE_PEERS].done_by(_DROP_MECHANISM.format("the other stores (or PD members)"))),
-    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by(_DROP_MECHANISM.format("the load generator"))),
-    Cut(FAULTS[FaultWord.ONE_WAY].done_by("iptables DROP of one direction between the target and its peers")),
-    Cut(FAULTS[FaultWord.CUT_BETWEEN].done_by("iptables DROP in the target's namespace, to and from the far side")),
+    Cut(FAULTS[FaultWord.ISOLATE_PD].with_mechanism(_DROP_MECHANISM.format("every PD address"))),
+    Cut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism(_DROP_MECHANISM.format("the other stores (or PD members)"))),
+    Cut(FAULTS[FaultWord.ISOLATE_CLIENTS].with_mechanism(_DROP_MECHANISM.format("the load generator"))),
+    Cut(FAULTS[FaultWord.ONE_WAY].with_mechanism("iptables DROP of one direction between the target and its peers")),
+    Cut(
+        FAULTS[FaultWord.CUT_BETWEEN].with_mechanism(
+            "iptables DROP in the target's namespace, to and from the far side"
+        )
+    ),
     PacketLoss(),
     Latency(),
     Reorder(),
-    NetemOnly(FAULTS[FaultWord.DUPLICATE].done_by("tc netem duplicate")),
-    NetemOnly(FAULTS[FaultWord.CORRUPT].done_by("tc netem corrupt")),
+    NetemOnly(FAULTS[FaultWord.DUPLICATE].with_mechanism("tc netem duplicate")),
+    NetemOnly(FAULTS[FaultWord.CORRUPT].with_mechanism("tc netem corrupt")),
     Bandwidth(),
     DnsFailure(),
     Flapping(),

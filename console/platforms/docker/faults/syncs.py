@@ -91,7 +91,9 @@ class DiskHang(SyncFault):
 
     slows_store: ClassVar[bool] = True
     ability: ClassVar[str] = "strace"
-    spec = FAULTS[FaultWord.DISK_HANG].done_by("strace in a helper holds each fsync and fdatasync of its processes")
+    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
+        "strace in a helper holds each fsync and fdatasync of its processes"
+    )
 
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
         return ("hang", str(undo["seconds"]))
@@ -104,7 +106,7 @@ class DiskError(SyncFault):
     """Fails every sync with EIO. The helper ends with the container of its target, which may be at once."""
 
     ability: ClassVar[str] = "eio"
-    spec = FAULTS[FaultWord.DISK_ERROR].done_by("strace in a helper fails each fsync and fdatasync with EIO")
+    spec = FAULTS[FaultWord.DISK_ERROR].with_mechanism("strace in a helper fails each fsync and fdatasync with EIO")
 
     def build_arguments(self, undo: ContainerSyncUndo) -> tuple[str, ...]:
         return ("eio",)

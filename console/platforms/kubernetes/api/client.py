@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from console.boundary import caps, http_body, json_text
-from console.model.finite_number import parse_whole
+from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 
@@ -56,7 +56,7 @@ class KubeApi:
         self._is_socks = (access.proxy or "").partition(":")[0] in SOCKS_SCHEMES
         self._session: aiohttp.ClientSession | None = None
 
-    async def ask(
+    async def request(
         self,
         method: str,
         path: str,
@@ -298,7 +298,7 @@ class _Raw:
 
 async def wait_as_asked(response: aiohttp.ClientResponse) -> None:
     """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
-    wait_s = min(parse_whole(response.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
+    wait_s = min(parse_int(response.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
     await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
 
 

@@ -69,7 +69,7 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
 
     async def _list_one(self, lab: KubeLab) -> Any:
         path = chaos_objects.get_path(lab.pods, self.object_kind)
-        return await lab.pods.api.ask("GET", path, parameters={"limit": "1"})
+        return await lab.pods.api.request("GET", path, parameters={"limit": "1"})
 
     def choose_duration(self, targets: Sequence[InstanceFacts]) -> float:
         max_s = MAX_PD_S if any(self._is_limited(t) for t in targets) else math.inf
@@ -165,7 +165,7 @@ class _PodFault(ChaosFault):
 class PodFailure(_PodFault):
     """A pod that is dead for a while: its container runs a program that does nothing."""
 
-    spec = FAULTS[FaultWord.KILL].done_by(
+    spec = FAULTS[FaultWord.KILL].with_mechanism(
         "Chaos Mesh pod-failure: another image takes its place",
         signs="the pod is not ready and counts restarts; its ports refuse; PD reports it after 10-20 s",
         about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
@@ -180,7 +180,7 @@ class PodFailure(_PodFault):
 class ContainerKill(_PodFault):
     """A process that is killed; the kubelet starts it again in the same pod."""
 
-    spec = FAULTS[FaultWord.RESTART].done_by(
+    spec = FAULTS[FaultWord.RESTART].with_mechanism(
         "Chaos Mesh container-kill (SIGKILL)",
         about="The process is killed once and the kubelet starts it again; there is nothing to revert.",
     )
@@ -235,7 +235,7 @@ class PodNetem(ChaosFault):
 class PodBandwidth(ChaosFault):
     """A limit on the rate at which data leaves the pod."""
 
-    spec = FAULTS[FaultWord.BANDWIDTH].done_by(
+    spec = FAULTS[FaultWord.BANDWIDTH].with_mechanism(
         "Chaos Mesh bandwidth: a token bucket on the way out", about="The pod sends no faster than the rate."
     )
 
@@ -253,7 +253,7 @@ class PodCpuStress(ChaosFault):
     object_kind: ClassVar[str] = "StressChaos"
     ends_with_process: ClassVar[bool] = True
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CPU_STRESS].done_by(
+    spec = FAULTS[FaultWord.CPU_STRESS].with_mechanism(
         "Chaos Mesh stress: busy loops in the container", about="Another process uses the container's CPU time."
     )
 
@@ -289,7 +289,7 @@ class PodDiskSlow(_DiskFault):
     """Every call to the data volume takes longer: the lower the write rate that was asked for, the longer."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_SLOW].done_by(
+    spec = FAULTS[FaultWord.DISK_SLOW].with_mechanism(
         "Chaos Mesh I/O latency on the data volume",
         about="Calls to the data volume are delayed; the lower the rate, the longer. " + _DATA_WARNING,
     )
@@ -303,7 +303,7 @@ class PodDiskHang(_DiskFault):
     """Every sync on the data volume waits for as long as the fault lasts."""
 
     slows_store: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.DISK_HANG].done_by(
+    spec = FAULTS[FaultWord.DISK_HANG].with_mechanism(
         "Chaos Mesh I/O latency on each fsync of the data volume",
         about="No write reaches the data volume any more. The kubelet starts a store that has ended itself over it, "
         "and that ends the fault. An early revert may not free a sync that waits already. " + _DATA_WARNING,
@@ -317,7 +317,7 @@ class PodDiskFull(_DiskFault):
     """Writes fail as on a full disk. TiKV and PD end when a write to their log fails, so this is a crash."""
 
     spec = replace(
-        FAULTS[FaultWord.DISK_FULL].done_by(
+        FAULTS[FaultWord.DISK_FULL].with_mechanism(
             "Chaos Mesh I/O fault: writes fail with ENOSPC",
             signs="the process crashes at its first write; the kubelet starts it again, and that ends the fault",
             about="A crash by a failed write; no file is written. " + _DATA_WARNING,
@@ -344,7 +344,7 @@ class PodDnsFailure(ChaosFault):
     """Names cannot be resolved any more."""
 
     object_kind: ClassVar[str] = "DNSChaos"
-    spec = FAULTS[FaultWord.DNS].done_by("Chaos Mesh DNS: every name fails")
+    spec = FAULTS[FaultWord.DNS].with_mechanism("Chaos Mesh DNS: every name fails")
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         return {"action": "error", "containerNames": [get_container_name(lab.pods.get_pod(target.id))]}
@@ -353,34 +353,34 @@ class PodDnsFailure(ChaosFault):
 CHAOS_KINDS: tuple[ChaosFault, ...] = (
     PodFailure(),
     PodFailure(
-        FAULTS[FaultWord.LONG_ABSENCE].done_by(
+        FAULTS[FaultWord.LONG_ABSENCE].with_mechanism(
             "a low raft-log-gc-count-limit on the other stores, then Chaos Mesh pod-failure"
         )
     ),
     ContainerKill(),
     PodCut(
-        FAULTS[FaultWord.PARTITION].done_by(
+        FAULTS[FaultWord.PARTITION].with_mechanism(
             "Chaos Mesh partition, from everybody",
             signs="the pod runs and keeps its address, but answers nobody; PD reports it after 10-20 s",
             about="The pod's packets are dropped; the rules are removed on revert.",
         )
     ),
-    PodCut(FAULTS[FaultWord.ISOLATE_PD].done_by("Chaos Mesh partition, from the PD members")),
-    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].done_by("Chaos Mesh partition, from the others of its kind")),
-    PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].done_by("Chaos Mesh partition, from the load generators")),
-    PodCut(FAULTS[FaultWord.ONE_WAY].done_by("Chaos Mesh partition in one direction")),
-    PodCut(FAULTS[FaultWord.CUT_BETWEEN].done_by("Chaos Mesh partition, from the far side")),
-    PodNetem(FAULTS[FaultWord.LOSS].done_by("Chaos Mesh netem: loss, on the way out")),
+    PodCut(FAULTS[FaultWord.ISOLATE_PD].with_mechanism("Chaos Mesh partition, from the PD members")),
+    PodCut(FAULTS[FaultWord.ISOLATE_PEERS].with_mechanism("Chaos Mesh partition, from the others of its kind")),
+    PodCut(FAULTS[FaultWord.ISOLATE_CLIENTS].with_mechanism("Chaos Mesh partition, from the load generators")),
+    PodCut(FAULTS[FaultWord.ONE_WAY].with_mechanism("Chaos Mesh partition in one direction")),
+    PodCut(FAULTS[FaultWord.CUT_BETWEEN].with_mechanism("Chaos Mesh partition, from the far side")),
+    PodNetem(FAULTS[FaultWord.LOSS].with_mechanism("Chaos Mesh netem: loss, on the way out")),
     PodNetem(
-        FAULTS[FaultWord.LATENCY].done_by(
+        FAULTS[FaultWord.LATENCY].with_mechanism(
             "Chaos Mesh netem: delay",
             signs=f"{FAULTS[FaultWord.LATENCY].signature}; under load also loss, because the queue holds 1,000 packets",
             about="Packets leave late, with jitter.",
         )
     ),
-    PodNetem(FAULTS[FaultWord.REORDER].done_by("Chaos Mesh netem: delay with reordering")),
-    PodNetem(FAULTS[FaultWord.DUPLICATE].done_by("Chaos Mesh netem: duplicate")),
-    PodNetem(FAULTS[FaultWord.CORRUPT].done_by("Chaos Mesh netem: corrupt")),
+    PodNetem(FAULTS[FaultWord.REORDER].with_mechanism("Chaos Mesh netem: delay with reordering")),
+    PodNetem(FAULTS[FaultWord.DUPLICATE].with_mechanism("Chaos Mesh netem: duplicate")),
+    PodNetem(FAULTS[FaultWord.CORRUPT].with_mechanism("Chaos Mesh netem: corrupt")),
     PodBandwidth(),
     PodDnsFailure(),
     PodCpuStress(),

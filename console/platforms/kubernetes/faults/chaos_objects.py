@@ -87,7 +87,7 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
     """
     query = {"fieldValidation": "Strict"} | ({"dryRun": "All"} if dry else {})
     try:
-        await pods.api.ask("POST", get_path(pods, chaos["kind"]), chaos, parameters=query)
+        await pods.api.request("POST", get_path(pods, chaos["kind"]), chaos, parameters=query)
     except PlatformError as error:
         raise (PlatformError(NOT_INSTALLED, error.status) if error.missing else error) from error
 
@@ -95,7 +95,7 @@ async def create(pods: KubePods, chaos: Mapping[str, Any], *, dry: bool = False)
 async def read(pods: KubePods, kind: str, name: str) -> Mapping[str, Any] | None:
     """Return an object, or None if there is none. Raises PlatformError."""
     try:
-        return read_mapping(await pods.api.ask("GET", get_path(pods, kind, name)))
+        return read_mapping(await pods.api.request("GET", get_path(pods, kind, name)))
     except PlatformError as error:
         if error.missing:
             return None
@@ -107,7 +107,9 @@ async def list_objects(pods: KubePods) -> list[Mapping[str, Any]]:
     objects: list[Mapping[str, Any]] = []
     for kind in RESOURCE_BY_KIND:
         try:
-            response = await pods.api.ask("GET", get_path(pods, kind), parameters={"labelSelector": INJECTION_LABEL})
+            response = await pods.api.request(
+                "GET", get_path(pods, kind), parameters={"labelSelector": INJECTION_LABEL}
+            )
         except PlatformError as error:
             if error.missing:
                 continue
@@ -160,7 +162,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
         try:
             # The time makes each request a change: Chaos Mesh waits long after a failure, and tries again at a change.
             asked_at = {ASKED_ANNOTATION: f"{time.time():.3f}"}
-            await pods.api.ask("PATCH", path, {"metadata": {"annotations": {PAUSE_ANNOTATION: "true", **asked_at}}})
+            await pods.api.request("PATCH", path, {"metadata": {"annotations": {PAUSE_ANNOTATION: "true", **asked_at}}})
         except PlatformError as error:
             if error.missing:
                 return
@@ -169,7 +171,7 @@ async def recover(pods: KubePods, kind: str, name: str, *, one_shot: bool) -> No
         chaos = await _wait_for(pods, kind, name, RECOVER_TIMEOUT_S, _is_recovered)
         if chaos is not None and was_withdrawn and _is_never_injected(chaos):
             # Nothing asks for the fault any more, but the daemon still fails, so Chaos Mesh would wait for ever.
-            await pods.api.ask("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
+            await pods.api.request("PATCH", path, {"metadata": {"annotations": {FORCE_ANNOTATION: "forced"}}})
         elif chaos is not None and not _is_recovered(chaos):
             reason = find_message(chaos, "Recover") or find_message(chaos, "Apply")  # it ends an injection first
             reason = reason or "no word from chaos-controller-manager; restarting it may help"
@@ -208,7 +210,7 @@ async def _withdraw_failed(pods: KubePods, kind: str, chaos: Mapping[str, Any]) 
 async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source: str) -> None:
     path = f"{GROUP_PATH}/namespaces/{pods.namespace}/{resource}/{quote(pod, safe='')}"
     for attempts_left in reversed(range(MAX_CONFLICTS)):
-        chaos_object = read_mapping(await pods.api.ask("GET", path))
+        chaos_object = read_mapping(await pods.api.request("GET", path))
         desired_states = {
             key: list(read_list(read_mapping(chaos_object.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
         }
@@ -222,7 +224,7 @@ async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source
             if changes := {
                 key: kept_records[key] for key in _DESIRED_STATE_LISTS if kept_records[key] != desired_states[key]
             }:
-                await pods.api.ask("PATCH", path, {"metadata": version, "spec": changes})
+                await pods.api.request("PATCH", path, {"metadata": version, "spec": changes})
             return
         except PlatformError as error:
             if error.status != HTTPStatus.CONFLICT or not attempts_left:
@@ -237,7 +239,7 @@ def _is_never_injected(chaos: Mapping[str, Any]) -> bool:
 
 async def _delete(pods: KubePods, path: str) -> None:
     try:
-        await pods.api.ask("DELETE", path)
+        await pods.api.request("DELETE", path)
     except PlatformError as error:
         if not error.missing:
             raise

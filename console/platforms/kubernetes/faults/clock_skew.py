@@ -37,7 +37,7 @@ class PodClockSkew(ChaosFault):
 
     object_kind: ClassVar[str] = "TimeChaos"
     ends_with_process: ClassVar[bool] = True
-    spec = FAULTS[FaultWord.CLOCK_SKEW].done_by("Chaos Mesh TimeChaos: another real-time clock")
+    spec = FAULTS[FaultWord.CLOCK_SKEW].with_mechanism("Chaos Mesh TimeChaos: another real-time clock")
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         offset_s = int(spec.params["offset"])

@@ -36,7 +36,7 @@ class PodEndUndo(InstanceUndo):
 
 
 async def check_ended(lab: KubeLab, undo: InstanceUndo) -> str:
-    """Return a sentence if the process that was the target has ended. Raises NoEffectError."""
+    """Return a message if the process that was the target has ended. Raises NoEffectError."""
     pod = await lab.pods.find_pod(undo["name"])
     if pod is not None and pod.running and (pod.id, pod.started_at) == (undo["container"], undo["started_at"]):
         raise NoEffectError(f"{undo['name']} still runs")
@@ -59,7 +59,7 @@ class PodEnd(FaultKind[KubeLab, PodEndUndo]):
     interruptible: ClassVar[bool] = True
     outlives_instance: ClassVar[bool] = True  # what follows is seen on the next pod
     spec = replace(
-        FAULTS[FaultWord.STOP].done_by(
+        FAULTS[FaultWord.STOP].with_mechanism(
             "the pod is deleted in order, and its controller makes another one",
             about="The pod ends in order and is replaced; there is nothing to revert.",
         ),

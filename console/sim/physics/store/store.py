@@ -271,7 +271,7 @@ class StoreNode:
             self.hung_since = self.kernel.now
             self.kernel.call_later(DISK_HANG_TIMEOUT_S + FAIL_FAST_DELAY_S, self._end_if_still_hung)
 
-    def count_disk_tests(self) -> int:
+    def count_disk_probes(self) -> int:
         """Return how many tests of its disk the process has finished; it makes one a second."""
         until = self.hung_since if self.disk.hung else self.kernel.now
         return max(0, int(until - (self.container.started_at or 0.0)))

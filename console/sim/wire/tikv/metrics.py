@@ -154,7 +154,7 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
     )
     name = "tikv_raftstore_disk_probe_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
-    tests = node.count_disk_tests()
+    tests = node.count_disk_probes()
     page.add_histogram(name, {"disk": "raft", "outcome": "success"}, (), (), tests, tests * node.disk.sync_s)
     name = "tikv_pd_request_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of PD requests duration")
