@@ -288,7 +288,7 @@ async def _find_store(lab: Lab, identity: StoreIdentity) -> ListedStore | None:
 
 
 async def _list_stores(lab: Lab) -> list[ListedStore]:
-    """Return all of PD's stores, tombstones too. Raises PlatformError: no response must never pass for an empty list."""
+    """Return all of PD's stores, tombstones too. Raises PlatformError, so that silence is no empty list."""
     body = read_mapping(await pd_admin.request_pd(lab, "GET", "/stores?state=0&state=1&state=2"))
     stores = [_parse_store(read_mapping(row)) for row in read_list(body.get("stores"))]
     if not stores:
