@@ -11,10 +11,11 @@ import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg

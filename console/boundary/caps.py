@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from console.model.text import MAX_DEPTH
 
@@ -13,8 +13,7 @@ class ExcessError(ValueError):
     """Input exceeds its limit, or holds a number beyond every counter; the message is one line."""
 
 
-@dataclass(frozen=True, slots=True)
-class Cap:
+class Cap(Struct, frozen=True):
     """The limits of one input from outside."""
 
     most_bytes: int  # of one answer or file, after decompression

@@ -13,9 +13,10 @@ import sys
 import time
 from collections import OrderedDict
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import cache
 from typing import Any
+
+from msgspec import Struct
 
 _SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
@@ -85,8 +86,7 @@ MAX_REQUEST_AGE_S = 300.0  # maximum difference between the signed time and the 
 MAX_REMEMBERED = 10_000  # requests
 
 
-@dataclass(frozen=True, slots=True)
-class Reply:
+class Reply(Struct, frozen=True):
     """The response to a request: an HTTP status, and a value that is sent as JSON; None: no body."""
 
     status: int = 200

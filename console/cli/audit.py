@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.model.text import format_utc_second
@@ -93,7 +93,7 @@ def search_rows(words: tuple[str, ...], last: int, as_json: bool) -> int:
 def export_log() -> int:
     """Print the whole log as JSON lines with every hash, to keep where this machine cannot write."""
     for row in run_async(_read_rows()):
-        click.echo(json.dumps(asdict(row), ensure_ascii=True))
+        click.echo(json.dumps(to_builtins(row), ensure_ascii=True))
     return ExitCode.OK
 
 
@@ -121,7 +121,7 @@ def _print_rows(rows: Sequence[AuditRow], as_json: bool) -> int:
 
 
 def _to_data(row: AuditRow) -> dict[str, Any]:
-    return {**asdict(row), "data": parse_data(row)}
+    return {**to_builtins(row), "data": parse_data(row)}
 
 
 async def _read_rows(newest: int | None = None) -> list[AuditRow]:

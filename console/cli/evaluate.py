@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import time
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import to_builtins
 
 from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelSettings, build_model_settings
 from console.model.exit_codes import ExitCode
@@ -177,7 +177,7 @@ def _add_model_diagnoses(result: EvalResult, flown: list[FlightResult], model: M
     )
     rows = [score_flight(f, model_diagnosis.MODEL_MODE) for f in explained]
     result["modes"][model_diagnosis.MODEL_MODE] = summarize_flights(rows)
-    result["flights"] += [{"mode": model_diagnosis.MODEL_MODE, **asdict(r)} for r in rows]
+    result["flights"] += [{"mode": model_diagnosis.MODEL_MODE, **to_builtins(r)} for r in rows]
     result["model"] = {
         "asked": usage.requests,
         "failed": usage.failures,

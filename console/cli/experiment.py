@@ -5,13 +5,13 @@ from __future__ import annotations
 import inspect
 import statistics
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 import yaml
+from msgspec.structs import replace
 
 from console.boundary import caps, text_file
 from console.boundary.text_file import has_file

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 from pathlib import Path
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
@@ -40,7 +40,7 @@ def compare(first: str, second: str, with_details: bool, fail_if_worse: bool, as
     except UnavailableError as error:
         raise CommandError(f"{error}; `chaos-console experiment runs` lists them", ExitCode.USAGE) from error
     if as_json:
-        emit_json(dataclasses.asdict(comparison))
+        emit_json(to_builtins(comparison))
     else:
         click.echo(to_markdown(comparison, with_details=with_details), nl=False)
     if not fail_if_worse:
@@ -71,7 +71,7 @@ def runs(as_json: bool) -> int:
 
 
 def _convert_stored_run(run: StoredRun) -> dict[str, Any]:
-    return {k: v for k, v in dataclasses.asdict(run).items() if k != "journal"}
+    return {k: v for k, v in to_builtins(run).items() if k != "journal"}
 
 
 def _convert_begun_run(run: BegunRun) -> dict[str, Any]:

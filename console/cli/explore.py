@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import random
 import shutil
-from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import to_builtins
+from msgspec.structs import replace
 
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.schedule_file import describe_schedule
@@ -121,7 +122,7 @@ def explore(
     archive = _find_archive(result, options.home)
     if as_json:
         facts = {"seed": plan.seed, "ended": result.ended, "saved": saved_file, "archive": archive}
-        facts |= {"exit_code": result.exit_code, "spent": asdict(result.spent)}
+        facts |= {"exit_code": result.exit_code, "spent": to_builtins(result.spent)}
         runs = {"rounds": list(map(build_journal, result.rounds)), "tries": list(map(build_journal, result.tries))}
         emit_json(facts | runs | {"shrinking_ended": result.shrinking_ended})
     else:

@@ -6,11 +6,11 @@ import datetime
 import re
 import sys
 import time
-from dataclasses import asdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import click
+from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.reports import weekly_email
@@ -73,7 +73,7 @@ def kpi(window: float, simulated: bool, route: str | None, as_json: bool) -> int
     window_text = f"{window / 86400:g} days" if window >= 2 * 86400 else f"{window / 3600:g} h"
     title = f"{mode.lower()} clusters, the last {window_text}"
     if as_json:
-        emit_json({"since": until - window, "until": until, "mode": mode, "kpis": [asdict(r) for r in rows]})
+        emit_json({"since": until - window, "until": until, "mode": mode, "kpis": [to_builtins(r) for r in rows]})
     else:
         click.echo(title)
         print_table(

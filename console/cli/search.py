@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
@@ -63,7 +63,7 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
     except UnavailableError as error:
         raise CommandError(str(error), ExitCode.NOT_RUN) from error
     if as_json:
-        emit_json([asdict(f) for f in results])
+        emit_json([to_builtins(f) for f in results])
     elif results:
         rows = [
             (f.where, f.name, format_utc_minute(f.at_wall) if f.at_wall else "", f.title, f.snippet) for f in results

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.model.component import Role
@@ -43,7 +43,7 @@ def spof(as_json: bool, **given: Any) -> int:
     if as_json:
         emit_json(
             {
-                "single_points": [asdict(p) for p in single_points],
+                "single_points": [to_builtins(p) for p in single_points],
                 "one_host": machines[0] if len(machines) == 1 else None,
                 "unread": redundancy.unread,
             }

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import to_builtins
 
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
@@ -65,7 +65,7 @@ def services(as_json: bool) -> int:
     options = build_options()
     found = run_async(ServiceChecks(options.settings, options.home).check_all())
     if as_json:
-        emit_json([asdict(s) for s in found])
+        emit_json([to_builtins(s) for s in found])
     else:
         rows = [(s.name, s.standing.value, "" if s.for_s is None else f"{s.for_s:.0f} s", s.detail) for s in found]
         print_table(rows, ("service", "state", "for", "details"))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.boundary.secret_reference import MissingSecretError
 from console.boundary.web_api import ApiError
@@ -98,7 +98,7 @@ def show_ticket(ticket: str, as_json: bool) -> int:
     """Show one ticket in full: evidence, diagnosis, links, history."""
     found, entries = run_async(query_database(lambda db: _read_ticket(db, ticket)))
     if as_json:
-        emit_json({**_to_data([found])[0], "history": [asdict(e) for e in entries]})
+        emit_json({**_to_data([found])[0], "history": [to_builtins(e) for e in entries]})
         return ExitCode.OK
     state = "ongoing" if found.over_wall is None else f"ended {format_utc_second(found.over_wall)}"
     click.echo(f"{found.id}  {found.component}: {found.symptom}  {found.severity}, {found.state}, {state}")
@@ -262,5 +262,6 @@ def _to_data(found: list[Ticket]) -> list[dict[str, Any]]:
     """Return tickets as data, times as Unix seconds. Without `incident`, which has a meaning only in its session."""
     injected_ids = _list_injected_ids(found)
     return [
-        {**{k: v for k, v in asdict(t).items() if k != "incident"}, "injected": t.id in injected_ids} for t in found
+        {**{k: v for k, v in to_builtins(t).items() if k != "incident"}, "injected": t.id in injected_ids}
+        for t in found
     ]

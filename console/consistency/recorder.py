@@ -11,10 +11,10 @@ import itertools
 import re
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Protocol
 
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from console.faults.lab import read_loop_time
@@ -68,8 +68,7 @@ class HistorySink(Protocol):
         """Take an operation that has ended."""
 
 
-@dataclass(eq=False, slots=True)
-class _Key:
+class _Key(Struct, eq=False):
     """A register, or a set, whose elements are keys below `stored`."""
 
     name: str
@@ -87,8 +86,7 @@ class _Key:
         return len(self.operations) >= REGISTER_OPERATIONS or self.unknown >= REGISTER_UNKNOWN
 
 
-@dataclass(eq=False, slots=True)
-class _Range:
+class _Range(Struct, eq=False):
     prefix: bytes
     written_at: float
     keys: list[_Key] = field(default_factory=list)

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from msgspec import Struct
+
 from console import __version__
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import RunMeasures, is_load_heard, parse_criterion
@@ -28,8 +30,7 @@ DEMO_HYPOTHESIS = "The fault is detected, and the cluster returns to its former 
 RECOVERY_CRITERION = "recovery < 90 s"
 
 
-@dataclass(frozen=True, slots=True)
-class DemoEnd:
+class DemoEnd(Struct, frozen=True):
     """How a demo ended. `deviations` from its script make it a failure, `skipped` waits do not."""
 
     code: int

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from console.model.view import Chapter
 
@@ -26,8 +27,7 @@ class WentBackError(Exception):
     """The presenter wants to see the previous chapter again."""
 
 
-@dataclass(frozen=True, slots=True)
-class PlayOptions:
+class PlayOptions(Struct, frozen=True):
     """How a demo is played."""
 
     print_line: Callable[[Chapter, str], None]

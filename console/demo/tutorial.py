@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from console.model.view import Chapter, ChapterFocus, View
 
@@ -16,8 +17,7 @@ StepCheck = Callable[[View, View], bool]  # given the view at the beginning of t
 PRAISE_PERIOD_S = 2.5
 
 
-@dataclass(frozen=True, slots=True)
-class TutorialStep:
+class TutorialStep(Struct, frozen=True):
     """One thing that the tutorial asks its user to do."""
 
     title: str

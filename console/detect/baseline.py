@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from statistics import median
+
+from msgspec import Struct
 
 NEW_NORMAL_S = 600.0  # a level that has lasted for so long is how the cluster is run now
 REFRESHES_PER_WINDOW = 10  # the median of a long past hardly moves with one value
 
 
-@dataclass(frozen=True, slots=True)
-class Tuning:
+class Tuning(Struct, frozen=True):
     """The limits beyond which one series is unusual.
 
     A value deviates if it is `ratio` times the usual one (below 1: for a fall), and differs from it by `least`. The

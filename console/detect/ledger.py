@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Container
-from dataclasses import replace
 from typing import ClassVar, Protocol
+
+from msgspec.structs import replace
 
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.incident import Finding, Vantage

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from enum import Enum, Flag, IntEnum, auto
 from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE
 from console.model.incident import Finding, Vantage
@@ -74,8 +76,7 @@ _VANTAGE_BY_SIGNAL = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Timing:
+class Timing(Struct, frozen=True):
     """How closely a symptom keeps to its cause, in seconds.
 
     `is_exact` is False for a signal that reports once a period, whose times yield to those of an exact one.
@@ -113,8 +114,7 @@ _RAFT_KINDS = _PROCESS_KINDS | Kind.DISK | Kind.PEER_LINK
 _HARM_KINDS = ~Kind.SETTING
 
 
-@dataclass(frozen=True, slots=True)
-class SymptomRow:
+class SymptomRow(Struct, frozen=True):
     """What the table knows about one symptom.
 
     `words` is a template: `[is|was]` gives both tenses, and `{it}`, `{its}` and `{container}` name the component.

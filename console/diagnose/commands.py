@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.cluster import Cluster
 from console.model.platform import DEFAULT_PLATFORM, load_traits
@@ -15,8 +16,7 @@ from .signatures import Signature
 _NAME_ON_HOST = re.compile(r"([\w.-]+)/([\w.-]+)", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class KnownComponent:
+class KnownComponent(Struct, frozen=True):
     """A component as commands name it; an empty field is not known. `container` may begin with its host."""
 
     name: str

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.detect import Detection
 from console.model.cluster import Cluster
@@ -17,8 +18,7 @@ from .narrative import diagnose
 from .rules import SURE_CONFIDENCE, rank_hypotheses
 
 
-@dataclass(frozen=True, slots=True)
-class DiagnosedIncident:
+class DiagnosedIncident(Struct, frozen=True):
     """An incident with the rules' present diagnosis."""
 
     incident: Incident

@@ -6,7 +6,9 @@ The confidence is limited by the number of vantage points, because a single one 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.detect.detectors.instances import RESTART_S
 from console.detect.symptoms import SYMPTOMS, EvidenceStrength
@@ -59,8 +61,7 @@ _LOSS_FAULTS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Platt:
+class Platt(Struct, frozen=True):
     """Platt scaling of log odds, `p' = s(slope * logit(p) + intercept)`; 1 and 0 change nothing."""
 
     slope: float
@@ -96,8 +97,7 @@ def calibrate_confidence(probability: float, incident: Incident, *, is_settled: 
     )
 
 
-@dataclass(frozen=True, slots=True)
-class ScoredSignature:
+class ScoredSignature(Struct, frozen=True):
     """How well one signature explains the evidence of one component, in log odds."""
 
     signature: Signature

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.consistency import Verdict
 from console.model.correct_diagnosis import format_answer_word
@@ -37,8 +38,7 @@ def list_manual_steps(experiment: Experiment) -> list[str]:
     return [step for step in experiment.rollback_plan if step.lower() not in names and not _OWN_STEP.match(step)]
 
 
-@dataclass(frozen=True, slots=True)
-class RunSetting:
+class RunSetting(Struct, frozen=True):
     """The place and time of a run. Wall times are Unix seconds."""
 
     id: str

@@ -5,8 +5,9 @@ from __future__ import annotations
 import datetime
 import platform
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
+
+from msgspec import to_builtins
 
 from console.model.experiment import HypothesisState, PlayedActivity, Run, RunMark, Status
 from console.model.fault import Outcome
@@ -84,7 +85,7 @@ def _build_facts(run: Run) -> RunFacts:
         "how": run.how,
         "versions": dict(run.versions),
         "repeats": run.repeats,
-        "loads": [asdict(load) for load in run.loads],
+        "loads": [to_builtins(load) for load in run.loads],
         "stores": [
             {**s._asdict(), "before": s.before._asdict(), "under_fault": s.under_fault._asdict()}
             for s in run.effects.stores

@@ -15,8 +15,9 @@ import os
 import shutil
 import signal
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
+
+from msgspec import to_builtins
 
 from console.model.experiment import HypothesisState, ProbeResult, Runtime, Sample
 from console.model.own_process import build_own_command, build_own_environment
@@ -105,7 +106,7 @@ class ToolkitProcess:
             return None
         await self.open()
         seconds = sum(_get_timeout(p) + _sum_pauses(p) for p in probes if isinstance(p, Mapping))
-        state = await self._request(seconds, op="hypothesis", sample=asdict(sample), when=when)
+        state = await self._request(seconds, op="hypothesis", sample=to_builtins(sample), when=when)
         runs = state.get("probes") or []
         results = tuple(_build_result(probe, runs[n] if n < len(runs) else None) for n, probe in enumerate(probes))
         return HypothesisState(bool(state.get("steady_state_met")), results)

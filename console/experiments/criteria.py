@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model import measures
 from console.model.client_stats import measure_present_stall
@@ -68,8 +69,7 @@ class CriterionError(ValueError):
     """The criterion cannot be parsed; the message is one line."""
 
 
-@dataclass(frozen=True, slots=True)
-class RunMeasures:
+class RunMeasures(Struct, frozen=True):
     """All quantities for criteria. Times in seconds since the injection; shares in percent of the baseline."""
 
     samples: Sequence[Sample]
@@ -84,8 +84,7 @@ class RunMeasures:
     check: CheckState | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class CriterionMetric:
+class CriterionMetric(Struct, frozen=True):
     """A quantity that criteria can compare, with its unit and the function that reads it.
 
     Without such a stall, only a client's own count lets the criterion pass.
@@ -326,8 +325,7 @@ CRITERION_METRICS: Mapping[str, CriterionMetric] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Criterion:
+class Criterion(Struct, frozen=True):
     """A comparison: `metric`, `op` and `value`."""
 
     metric: str

@@ -11,6 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import Struct
+
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
 from console.model.fault_catalogue import FAULTS
@@ -197,8 +199,7 @@ class PromptFields:
         return unused_fields
 
 
-@dataclass(frozen=True, slots=True)
-class ExperimentDraft:
+class ExperimentDraft(Struct, frozen=True):
     """A drafted experiment."""
 
     data: dict[str, Any]

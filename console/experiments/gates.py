@@ -7,7 +7,8 @@ the run.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.consistency import Verdict, format_analysis
 from console.model.experiment import CriterionVerdict, GateResult
@@ -18,8 +19,7 @@ from .run_state import RunState
 _GateVerdict = tuple[bool | None, str]
 
 
-@dataclass(frozen=True, slots=True)
-class RunEnding:
+class RunEnding(Struct, frozen=True):
     """The facts that are only known at the end."""
 
     environments: Sequence[str]  # environment labels of every instance

@@ -8,8 +8,10 @@ measured first, while only the watched client runs. A value that cannot be measu
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Interval, StoreMetrics
 from console.model.component_health import list_serving_stores
@@ -81,8 +83,7 @@ def _is_unthrottled(step: Step) -> bool:
 # -- measuring ------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class ClientMeasures:
+class ClientMeasures(Struct, frozen=True):
     """The results of the watched client, over complete intervals."""
 
     ops: float

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import pairwise
+
+from msgspec import Struct
 
 from console.model.client_stats import measure_load_stall
 from console.model.cluster import Interval
@@ -18,8 +19,7 @@ MAX_LOW_SHARE = 0.5  # of the baseline
 MIN_OUTAGE_S = 1.0  # samples are too coarse for a shorter outage
 
 
-@dataclass(frozen=True, slots=True)
-class RunOutage:
+class RunOutage(Struct, frozen=True):
     """Seconds without any operation, seconds below half of the baseline (including those), and the operations lost
     against the baseline in that time.
     """

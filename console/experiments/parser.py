@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct, field
 
 from console.boundary import caps, json_text, text_file, yaml_text
 from console.boundary.shapes import read_list, read_mapping
@@ -78,8 +79,7 @@ class OtherToolError(ReadingError):
     """The file is one of another chaos tool; the message names the command that converts it."""
 
 
-@dataclass(frozen=True, slots=True)
-class FileDocument:
+class FileDocument(Struct, frozen=True):
     """One document of a file."""
 
     source: str
@@ -94,8 +94,7 @@ class FileDocument:
         return f"{self.source}:{self.lines.get(path, 1)}"
 
 
-@dataclass(frozen=True, slots=True)
-class ExperimentDocument(FileDocument):
+class ExperimentDocument(FileDocument, frozen=True):
     """The content of an experiment or campaign file."""
 
     data: Mapping[str, Any]
@@ -193,8 +192,7 @@ def _note_lines(node: Any, path: str, lines: dict[str, int]) -> None:
             _note_lines(value, inner, lines)
 
 
-@dataclass(frozen=True, slots=True)
-class FileProblem:
+class FileProblem(Struct, frozen=True):
     """A reason why an experiment's file cannot be run, with its place."""
 
     where: str

@@ -5,10 +5,11 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.boundary import text_file
 from console.boundary.shapes import read_mapping
@@ -320,7 +321,7 @@ class _Validator:
     def _check_limits(self) -> None:
         limits = self.own_block.get("steady_state")
         limits = {} if limits is None else limits
-        limit_names = set(SteadyStateLimits.__dataclass_fields__)
+        limit_names = set(SteadyStateLimits.__struct_fields__)
         if not isinstance(limits, dict):
             self.add_problem("steady_state", f"expected some of {', '.join(sorted(limit_names))}")
         elif not set(limits) <= limit_names:

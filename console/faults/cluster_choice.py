@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
@@ -21,8 +22,7 @@ from .lab import Lab
 _ADDRESS_PATTERN = re.compile(r"[\w.-]{1,253}:\d{1,5}")
 
 
-@dataclass(frozen=True, slots=True)
-class ListedCluster:
+class ListedCluster(Struct, frozen=True):
     """One of several clusters: its PD members, and all its components with those that name one of the members."""
 
     members: tuple[InstanceFacts, ...]

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
@@ -29,8 +31,7 @@ _SLOWING_FAULTS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class TargetUse:
+class TargetUse(Struct, frozen=True):
     """The present use of a target, with which a limit is compared. A value is None where nobody tells it."""
 
     name: str

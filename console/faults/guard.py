@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
@@ -28,8 +30,7 @@ DEFAULT_PERIOD_S = 2.0
 LATE_ANSWER_S = 2.0  # how long the response of the last period may still be on its way
 
 
-@dataclass(frozen=True, slots=True)
-class GuardInput:
+class GuardInput(Struct, frozen=True):
     """A request and the state of the cluster, as the guard's rules evaluate them."""
 
     fault: Fault

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine, Mapping, Sequence
-from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, ClassVar, Generic, NotRequired, cast
 
+from msgspec import Struct
+from msgspec.structs import replace
 from typing_extensions import TypedDict, TypeVar
 
 from console.model.cluster import Cluster
@@ -120,8 +121,7 @@ class NoEffectError(Exception):
     """The call succeeded, but its effect cannot be read back."""
 
 
-@dataclass(frozen=True, slots=True)
-class InjectionSpec:
+class InjectionSpec(Struct, frozen=True):
     """The details of one injection, from which a kind makes its plan."""
 
     id: str  # marks everything that the fault leaves in the system
@@ -132,8 +132,7 @@ class InjectionSpec:
     targets: Sequence[InstanceFacts] = ()  # all of the request
 
 
-@dataclass(frozen=True, slots=True)
-class Check:
+class Check(Struct, frozen=True):
     """One property that was read back from the system after a revert."""
 
     ok: bool

@@ -8,10 +8,11 @@ import time
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
-from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple, Protocol, TypeVar
+
+from msgspec import Struct, to_builtins
 
 from console.model.component import Role
 from console.model.crash import LoggedEnd
@@ -43,8 +44,7 @@ def build_tls(settings: Settings) -> TlsAccess:
     return load_tls(settings.tls.ca, settings.tls.cert, settings.tls.key, settings.tls.server_name)
 
 
-@dataclass(frozen=True, slots=True)
-class Machine:
+class Machine(Struct, frozen=True):
     """A machine that instances of the lab run on."""
 
     name: str
@@ -188,7 +188,7 @@ class Lab(ABC):
         facts = await self.inspect_instance(instance)
         if facts is None:
             raise PlatformError(f"there is no container {instance[:12]}", 404)
-        return facts, asdict(facts)
+        return facts, to_builtins(facts)
 
     async def repair_instance(self, repair: str, instance: InstanceFacts) -> str:
         """Unpause, start or restart an instance by hand; return one line of result.

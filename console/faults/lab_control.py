@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import FAULTS

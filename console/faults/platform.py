@@ -8,9 +8,10 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, Generic
+
+from msgspec import Struct, field
 
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
@@ -25,8 +26,7 @@ from .scratch.host import ScratchHost
 NOT_OFFERED = "the platform of this cluster has no way to cause it"
 
 
-@dataclass(frozen=True, slots=True)
-class LabSelector:
+class LabSelector(Struct, frozen=True):
     """The cluster that an operator asks for; each part may be empty."""
 
     address: str = ""
@@ -36,8 +36,7 @@ class LabSelector:
     settings: Settings = field(default_factory=Settings)
 
 
-@dataclass(frozen=True, slots=True)
-class DoctorCheck:
+class DoctorCheck(Struct, frozen=True):
     """One line of `doctor`: a need of the console, and whether it is met."""
 
     name: str
@@ -46,8 +45,7 @@ class DoctorCheck:
     remedy: str = ""  # what would help
 
 
-@dataclass(frozen=True, slots=True)
-class Orphan:
+class Orphan(Struct, frozen=True):
     """A leftover without an owner, or an instance that could not be scanned."""
 
     what: str  # helper, rules, qdisc, file, object, unseen

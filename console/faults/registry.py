@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.model.fault import Injection, InjectionEvent, InjectionState, Revert
 from console.storage import StorageError

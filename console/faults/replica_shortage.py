@@ -8,7 +8,8 @@ only if it is short. Whatever could not be read is reported, and never taken for
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient
@@ -19,8 +20,7 @@ REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer")  # PD's lists of regi
 MAX_REGIONS_READ = 8_000
 
 
-@dataclass(frozen=True, slots=True)
-class ReplicaShortage:
+class ReplicaShortage(Struct, frozen=True):
     """The regions that lack a replica, whose majority one more lost store may end."""
 
     # By region id, the components that still hold an up-to-date replica.

@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
@@ -47,8 +49,7 @@ _OUTCOME_TABLE = {  # of the events that do not end a revert completely
 }
 
 
-@dataclass(frozen=True, slots=True)
-class RevertPace:
+class RevertPace(Struct, frozen=True):
     """The deadlines and intervals of a revert, in real seconds."""
 
     undo_s: float = UNDO_TIMEOUT_S  # for all attempts to revert

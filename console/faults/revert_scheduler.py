@@ -10,8 +10,9 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.model.fault import DETACHED_OWNER, DURATION_OVER, Injection, InjectionState, Revert
 from console.storage import StorageError

@@ -12,9 +12,10 @@ import asyncio
 import json
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
+
+from msgspec import Struct
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_int
@@ -90,8 +91,7 @@ class ListedStore(NamedTuple):
     started_s: int  # in Unix seconds, by its own clock
 
 
-@dataclass(frozen=True, slots=True)
-class StoreIdentity:
+class StoreIdentity(Struct, frozen=True):
     """The proof that a store in PD's list is the one that an injection has added.
 
     That is its label. A store has none if PD takes only location labels, or if version 0.4.0 has added it. Such a store

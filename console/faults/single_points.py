@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from console.model.component import natural_sort_key
 
@@ -13,8 +14,7 @@ LOCATION_LABELS = ("host", "rack", "zone", "dc", "region")  # store labels that 
 MAX_NAMES = 5  # in one message
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterRedundancy:
+class ClusterRedundancy(Struct, frozen=True):
     """The redundancy of a cluster at one moment, in which single points are looked for."""
 
     members: int  # the number of PD members
@@ -30,8 +30,7 @@ class ClusterRedundancy:
     zones: Mapping[str, str] = field(default_factory=dict)  # the zone of each component
 
 
-@dataclass(frozen=True, slots=True)
-class SinglePoint:
+class SinglePoint(Struct, frozen=True):
     """A component or a place whose loss alone makes a service unavailable."""
 
     what: str  # a component, or a place as in `zone=a`

@@ -20,7 +20,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from .cluster import Cluster
 from .measures import measure_baseline_ops, measure_cluster
@@ -40,8 +42,7 @@ class AbortError(ValueError):
     """A condition that cannot be read, or cannot be measured on this cluster; the message is one line."""
 
 
-@dataclass(frozen=True, slots=True)
-class AbortCondition:
+class AbortCondition(Struct, frozen=True):
     """`metric` `op` `value` (unit), true for `hold_s` seconds in a row."""
 
     metric: str
@@ -71,8 +72,7 @@ def parse_condition(text: str) -> AbortCondition:
     return AbortCondition(metric, match["op"] == "<", float(match["value"]), unit, float(match["hold"] or 0))
 
 
-@dataclass(frozen=True, slots=True)
-class TrippedCondition:
+class TrippedCondition(Struct, frozen=True):
     """The condition that became true, what was measured, and since when (session time, seconds)."""
 
     condition: AbortCondition
@@ -83,8 +83,7 @@ class TrippedCondition:
         return f"{self.condition} (measured {self.measured:.4g}{self.condition.unit})"
 
 
-@dataclass(frozen=True, slots=True)
-class AbortWatch:
+class AbortWatch(Struct, frozen=True):
     """Conditions that are checked during one injection."""
 
     conditions: tuple[AbortCondition, ...]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 from .experiment import Experiment, SteadyStateLimits
 
@@ -37,8 +38,7 @@ class CampaignState(StrEnum):
         return self in (CampaignState.RUNNING, CampaignState.INTERRUPTED)
 
 
-@dataclass(frozen=True, slots=True)
-class Slo:
+class Slo(Struct, frozen=True):
     """A service level objective: the service stays within `limits` for `availability_percent` of a window (seconds)."""
 
     availability_percent: float
@@ -52,8 +52,7 @@ class Slo:
         return self.window_s * (100 - self.availability_percent) / 100
 
 
-@dataclass(frozen=True, slots=True)
-class Budget:
+class Budget(Struct, frozen=True):
     """Limits on the cost of a campaign; None: no limit. Seconds are the cluster's; a simulation runs them faster."""
 
     time_s: float | None = None
@@ -68,8 +67,7 @@ class Budget:
         return None if self.slo is None else self.slo.allowed_s * self.error_budget_percent / 100
 
 
-@dataclass(frozen=True, slots=True)
-class CampaignSpending:
+class CampaignSpending(Struct, frozen=True):
     """The cost of a campaign so far: `time_s` of the cluster, `target_s` as in `Budget`, `bad_s` outside the SLO, and
     `blind_s` in which the SLO could not be measured."""
 
@@ -87,8 +85,7 @@ class CampaignSpending:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class CampaignItem:
+class CampaignItem(Struct, frozen=True):
     """One run of a campaign."""
 
     name: str
@@ -96,8 +93,7 @@ class CampaignItem:
     experiment: Experiment
 
 
-@dataclass(frozen=True, slots=True)
-class Campaign:
+class Campaign(Struct, frozen=True):
     """A campaign file that can be run; `items` in the order in which they run."""
 
     title: str

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import groupby, pairwise
 from statistics import fmean, median
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from .cluster import Cluster, Interval, Workload
 from .reads import ReadRound
@@ -33,8 +34,7 @@ MIN_BASELINE_INTERVALS = 8
 RECENT_INTERVALS = 3  # a figure is taken over so many, because a single second may be chance
 
 
-@dataclass(frozen=True, slots=True)
-class Stall:
+class Stall(Struct, frozen=True):
     """The outages in a stretch of time. Each counts from its first second to its last, across short returns."""
 
     longest_s: float = 0.0
@@ -58,8 +58,7 @@ class Stall:
         return ", ".join(filter(None, (f"stalled {format_duration(self.longest_s)}{bound}", self.gap_words)))
 
 
-@dataclass(frozen=True, slots=True)
-class Waits:
+class Waits(Struct, frozen=True):
     """The time that a request took, in milliseconds."""
 
     baseline_ms: float  # infinite if it is not known
@@ -75,8 +74,7 @@ class Waits:
         return f"slowed to {self.worst_ms:,.0f} ms a request" if self.is_slow(self.worst_ms) else ""
 
 
-@dataclass(frozen=True, slots=True)
-class LoadStats:
+class LoadStats(Struct, frozen=True):
     """The statistics of the load, by the count of a client or of the servers. Rates are operations a second."""
 
     counted_by: str  # as `Workload.counted_by`
@@ -89,8 +87,7 @@ class LoadStats:
     intervals: int  # that were counted
 
 
-@dataclass(frozen=True, slots=True)
-class ReadStats:
+class ReadStats(Struct, frozen=True):
     """The statistics of the console's own reads."""
 
     regions: int  # in the sample
@@ -101,8 +98,7 @@ class ReadStats:
     is_whole: bool  # whether its rounds cover the whole time, so that a stall could not have been missed
 
 
-@dataclass(frozen=True, slots=True)
-class ClientStats:
+class ClientStats(Struct, frozen=True):
     """All that was measured of clients in a stretch of time. A part is None if its source measured nothing."""
 
     load: LoadStats | None = None

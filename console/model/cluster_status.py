@@ -6,8 +6,10 @@ The header, every pane and the regions all draw from it, so that none of them co
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
 from enum import IntEnum, auto
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.fault_catalogue import FAULTS
 
@@ -56,16 +58,14 @@ class Impact(IntEnum):
     VIOLATED = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class State:
+class State(Struct, frozen=True):
     """The one state of the cluster."""
 
     impact: Impact
     summary: str  # such as `a store lost` or `clients stalled for 9 s`
 
 
-@dataclass(frozen=True, slots=True)
-class OpenCause:
+class OpenCause(Struct, frozen=True):
     """An incident that has not ended, with the rules' diagnosis."""
 
     incident: Incident
@@ -79,8 +79,7 @@ class OpenCause:
         return self.reverted is not None or self.diagnosis.is_over
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterStatus:
+class ClusterStatus(Struct, frozen=True):
     """All that the panes say about a view."""
 
     causes: tuple[OpenCause, ...]

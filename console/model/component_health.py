@@ -7,9 +7,10 @@ A component that nobody has heard of is UNKNOWN, and never counts as well.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
+
+from msgspec import Struct
 
 from .cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
 from .component import (
@@ -46,8 +47,7 @@ class Condition(StrEnum):
     REMOVED = "removed"  # PD lists it as a tombstone: it holds no replica and never will
 
 
-@dataclass(frozen=True, slots=True)
-class ComponentHealth:
+class ComponentHealth(Struct, frozen=True):
     """One component's condition, and the evidence for it in a few words."""
 
     name: str

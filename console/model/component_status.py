@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum, Flag, auto
+
+from msgspec import Struct
 
 from .cluster import Cluster
 from .component_health import ComponentHealth, Condition
@@ -30,8 +31,7 @@ class LinkState(Enum):
     WELL = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class ComponentStatus:
+class ComponentStatus(Struct, frozen=True):
     """The status of a component that is not healthy."""
 
     word: str

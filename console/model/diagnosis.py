@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 from console.model.correct_diagnosis import format_answer_word
 
@@ -22,16 +23,14 @@ class DiagnosisStatus(StrEnum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class SuggestedAction:
+class SuggestedAction(Struct, frozen=True):
     """A command that the advisor proposes: `line` as typed after `:`, and `why` it would help."""
 
     line: str
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class AttachedFile:
+class AttachedFile(Struct, frozen=True):
     """A file that a question is about."""
 
     name: str
@@ -39,8 +38,7 @@ class AttachedFile:
     summary: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Advice:
+class Advice(Struct, frozen=True):
     """One answer in its present state."""
 
     question: str
@@ -66,8 +64,7 @@ class Advice:
 SEVERITIES = ("info", "warning", "critical")  # in ascending order
 
 
-@dataclass(frozen=True, slots=True)
-class Hypothesis:
+class Hypothesis(Struct, frozen=True):
     """One possible explanation of an incident, with its evidence.
 
     `confidence` is a probability; each line of evidence is a short sentence with its source.
@@ -81,8 +78,7 @@ class Hypothesis:
     test: str = ""  # the observation that would distinguish it from its rival
 
 
-@dataclass(frozen=True, slots=True)
-class Ambiguity:
+class Ambiguity(Struct, frozen=True):
     """Two explanations that contradict each other, and the test that decides between them."""
 
     between: tuple[str, str]
@@ -93,8 +89,7 @@ class Ambiguity:
     probe: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Diagnosis:
+class Diagnosis(Struct, frozen=True):
     """A finished answer; `hypotheses` ranked, best first."""
 
     fault: str
@@ -135,8 +130,7 @@ def remove_delay(evidence: str) -> str:
     return _DELAY_PATTERN.sub(":", evidence, count=1)
 
 
-@dataclass(frozen=True, slots=True)
-class DiagnosisScore:
+class DiagnosisScore(Struct, frozen=True):
     """How a diagnosis compares with the fault that was injected."""
 
     kind: str  # of the injected fault
@@ -162,8 +156,7 @@ class DiagnosisScore:
         return f"{fault}, as diagnosed"
 
 
-@dataclass(frozen=True, slots=True)
-class DiagnosisRun:
+class DiagnosisRun(Struct, frozen=True):
     """One request to one diagnostician, as the pane shows it. Times are seconds on the session clock."""
 
     incident: str

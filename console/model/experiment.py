@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, NamedTuple
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from .cluster import COUNTING_CLIENTS, EMPTY_MAPPING
 from .consistency import CheckState
@@ -97,8 +99,7 @@ def shorten_status(status: str) -> str:
     return status.removeprefix("HYPOTHESIS_").removeprefix("EXPERIMENT_")
 
 
-@dataclass(frozen=True, slots=True)
-class SteadyStateLimits:
+class SteadyStateLimits(Struct, frozen=True):
     """The limits of the steady state, for the baseline and for the recovered system."""
 
     latency_ms: float = 200.0
@@ -113,8 +114,7 @@ ROLLBACK_STRATEGIES = ("default", "always", "never", "deviated")
 DRY_RUNS = ("actions", "probes", "activities", "pause")
 
 
-@dataclass(frozen=True, slots=True)
-class Runtime:
+class Runtime(Struct, frozen=True):
     """How to run a file, in Chaos Toolkit's words."""
 
     hypothesis: str = "default"
@@ -141,8 +141,7 @@ class Runtime:
         return self.hypothesis in ("default", "after-method-only", "continuously")
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(Struct, frozen=True):
     """One activity of the method or the rollbacks. `kind` empty: another provider's activity, run as the file says."""
 
     name: str
@@ -185,8 +184,7 @@ class Step:
         return "revert all injections" if self.reverts else self.name
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeResult:
+class ProbeResult(Struct, frozen=True):
     """One probe of a file's own hypothesis."""
 
     name: str
@@ -195,8 +193,7 @@ class ProbeResult:
     failed: bool = False  # it ended without a result
 
 
-@dataclass(frozen=True, slots=True)
-class HypothesisState:
+class HypothesisState(Struct, frozen=True):
     """A file's own steady-state hypothesis at one moment: each probe compared with its own tolerance."""
 
     met: bool
@@ -213,8 +210,7 @@ class HypothesisState:
         return any(p.failed for p in self.probes)
 
 
-@dataclass(frozen=True, slots=True)
-class Experiment:
+class Experiment(Struct, frozen=True):
     """An experiment file that can be run. `raw` is the whole file in Chaos Toolkit's format."""
 
     title: str
@@ -268,8 +264,7 @@ class Experiment:
         return self.source.rsplit("/", 1)[-1].rsplit(".", 1)[0] or self.title
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
+class Sample(Struct, frozen=True):
     """Measurements of one poll. None: not measured."""
 
     t: float  # session seconds
@@ -297,8 +292,7 @@ class Sample:
         return self.counted_by in COUNTING_CLIENTS
 
 
-@dataclass(frozen=True, slots=True)
-class MeasuredLoad:
+class MeasuredLoad(Struct, frozen=True):
     """One load step as measured.
 
     Rates are operations/s of all clients together; `percent` of the peak and `offered` are None for the peak itself,
@@ -313,8 +307,7 @@ class MeasuredLoad:
     errors_percent: float | None
 
 
-@dataclass(frozen=True, slots=True)
-class CriterionVerdict:
+class CriterionVerdict(Struct, frozen=True):
     """The result of one criterion."""
 
     criterion: str
@@ -323,8 +316,7 @@ class CriterionVerdict:
     meaning: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class GateResult:
+class GateResult(Struct, frozen=True):
     """The result of one gate of the protocol."""
 
     name: str
@@ -333,8 +325,7 @@ class GateResult:
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class RunMark:
+class RunMark(Struct, frozen=True):
     """An event of a run, for the timeline and the plot."""
 
     t: float
@@ -342,8 +333,7 @@ class RunMark:
     message: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class PlayedActivity:
+class PlayedActivity(Struct, frozen=True):
     """One activity as it was run."""
 
     part: str  # method or rollbacks
@@ -354,8 +344,7 @@ class PlayedActivity:
     ended: float  # session seconds
 
 
-@dataclass(frozen=True, slots=True)
-class Run:
+class Run(Struct, frozen=True):
     """One complete execution. Times are session seconds, except the two wall times."""
 
     id: str

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 from typing import Any, Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
@@ -19,8 +21,7 @@ STORE_OR_PD = (Role.STORE, Role.PD)
 ANY_SERVER = (*STORE_OR_PD, *PLAIN_ROLES)
 
 
-@dataclass(frozen=True, slots=True)
-class Param:
+class Param(Struct, frozen=True):
     """One parameter of a fault kind with its unit and limits."""
 
     name: str
@@ -37,8 +38,7 @@ class Param:
         return f"{self.name} = {value:.10g} {self.unit} is outside {self.low:.10g} to {self.high:.10g} {self.unit}"
 
 
-@dataclass(frozen=True, slots=True)
-class SameAs:
+class SameAs(Struct, frozen=True):
     """A fault that looks like another one to every vantage point."""
 
     word: FaultWord  # the correct diagnosis
@@ -47,8 +47,7 @@ class SameAs:
     unseen: bool = False  # usually nothing is visible at all, and no diagnosis is correct too
 
 
-@dataclass(frozen=True, slots=True)
-class Fault:
+class Fault(Struct, frozen=True):
     """One fault of the catalogue, and its signature for an observer."""
 
     kind: str
@@ -91,8 +90,7 @@ class Fault:
         return replace(self, mechanism=mechanism, signature=signs or self.signature, help=about or self.help)
 
 
-@dataclass(frozen=True, slots=True)
-class Availability:
+class Availability(Struct, frozen=True):
     """Whether a kind can be injected here, else the reason and a remedy."""
 
     ok: bool
@@ -101,8 +99,7 @@ class Availability:
     known: bool = True  # False until it was checked
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(Struct, frozen=True):
     """A frozen target: the instance as it was when it was chosen, since another one may reuse its name."""
 
     service: str
@@ -115,8 +112,7 @@ class Target:
         return self.container_id == container_id and self.started_at == started_at
 
 
-@dataclass(frozen=True, slots=True)
-class InjectionRequest:
+class InjectionRequest(Struct, frozen=True):
     """A request to inject a fault, as a dialog, a command or an experiment makes it. The guard evaluates it."""
 
     kind: str
@@ -214,8 +210,7 @@ class Outcome(StrEnum):
     FAILED = "FAILED"
 
 
-@dataclass(frozen=True, slots=True)
-class Injection:
+class Injection(Struct, frozen=True):
     """One injected fault. `undo` holds all that a revert needs."""
 
     id: str
@@ -274,8 +269,7 @@ def group_by_request(injections: Iterable[Injection]) -> list[list[Injection]]:
     return requests
 
 
-@dataclass(frozen=True, slots=True)
-class Revert:
+class Revert(Struct, frozen=True):
     """The result of one revert, with the state that was read back to verify it."""
 
     injection: str
@@ -289,16 +283,14 @@ class Revert:
     reason: str = ""  # what ended the fault; empty if that is not known
 
 
-@dataclass(frozen=True, slots=True)
-class Refusal:
+class Refusal(Struct, frozen=True):
     """Why a request was refused: a stable code and one sentence."""
 
     code: str
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class Effect:
+class Effect(Struct, frozen=True):
     """Whether a fault will be felt, with the reason; no text where that cannot be told."""
 
     text: str = ""
@@ -311,8 +303,7 @@ class Effect:
         return " ".join(f"{name}={value:.0f}" for name, value in self.offer.items())
 
 
-@dataclass(frozen=True, slots=True)
-class Preview:
+class Preview(Struct, frozen=True):
     """The expected consequences of an injection, before it is made."""
 
     kind: str

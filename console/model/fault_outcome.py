@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from .client_stats import build_client_stats
 from .view import Timer, View
@@ -15,8 +15,7 @@ OVER_FIRST = "over before PD noticed"  # of a fault that ends by itself
 DURING_ANOTHER = "during another fault"
 
 
-@dataclass(frozen=True, slots=True)
-class FaultOutcome:
+class FaultOutcome(Struct, frozen=True):
     """One fault, or one incident without a fault, and what was measured of it."""
 
     title: str

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
 from enum import StrEnum
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from .vocabulary import FaultWord, Symptom
 
@@ -29,8 +31,7 @@ _SIGNS_IN_PD_DATA = (
 PRESENT_AT_START_S = 3.0  # session clock; an incident that began before this time was there before the session
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Struct, frozen=True):
     """One symptom as seen by one vantage point, from its beginning to its end.
 
     `onset` is the best estimate of when the symptom began, `seen` when it was certain enough to report (both seconds on
@@ -66,8 +67,7 @@ class Finding:
         return self.cleared is None
 
 
-@dataclass(frozen=True, slots=True)
-class Incident:
+class Incident(Struct, frozen=True):
     """One cause with three times: it `began`, at `cause_ended` it was gone, and at `ended` component and clients had
     recovered.
     """

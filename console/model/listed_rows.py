@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 DEMO_TITLE_PREFIX = "Demo: "
 
 
-@dataclass(frozen=True, slots=True)
-class ReportEntry:
+class ReportEntry(Struct, frozen=True):
     """One run on disk."""
 
     id: str
@@ -29,8 +29,7 @@ class ReportEntry:
         return self.experiment.startswith(DEMO_TITLE_PREFIX)
 
 
-@dataclass(frozen=True, slots=True)
-class ComparisonRow:
+class ComparisonRow(Struct, frozen=True):
     """One row of a comparison."""
 
     name: str
@@ -41,8 +40,7 @@ class ComparisonRow:
     is_detail: bool = False  # it is shown only on request, because it tells no real difference
 
 
-@dataclass(frozen=True, slots=True)
-class Comparison:
+class Comparison(Struct, frozen=True):
     """A comparison of two series of runs, each named by its first run."""
 
     first: ReportEntry
@@ -68,8 +66,7 @@ class FoundIn(StrEnum):
     SCENARIO = "scenario"
 
 
-@dataclass(frozen=True, slots=True)
-class SearchResult:
+class SearchResult(Struct, frozen=True):
     """One text that a search has found."""
 
     where: FoundIn
@@ -79,8 +76,7 @@ class SearchResult:
     at_wall: float | None = None  # Unix seconds, None for texts without a time
 
 
-@dataclass(frozen=True, slots=True)
-class AuditEntry:
+class AuditEntry(Struct, frozen=True):
     """One row of the audit log, as it is listed."""
 
     seq: int  # row number
@@ -99,8 +95,7 @@ class KpiResult(StrEnum):
     COUNT = "COUNT"  # of what has no target
 
 
-@dataclass(frozen=True, slots=True)
-class Kpi:
+class Kpi(Struct, frozen=True):
     """One key figure of a period, with its target."""
 
     name: str
@@ -129,8 +124,7 @@ class ServiceState(StrEnum):
     ABSENT = "not configured"
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceStatus:
+class ServiceStatus(Struct, frozen=True):
     """The state of a service that the console depends on."""
 
     name: str
@@ -150,8 +144,7 @@ class TrialOutcome(StrEnum):
     UNTESTED = "untested"
 
 
-@dataclass(frozen=True, slots=True)
-class TrialEntry:
+class TrialEntry(Struct, frozen=True):
     """One failure mode."""
 
     number: int

@@ -8,8 +8,9 @@ from __future__ import annotations
 import math
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from .cluster import Cluster, Interval, Store, is_instance_source
 from .cluster_level import count_well
@@ -97,8 +98,7 @@ BASELINE_S = 60.0  # how far back the throughput before an injection is looked f
 ClusterReader = Callable[[Cluster], float | None]
 
 
-@dataclass(frozen=True, slots=True)
-class Bound:
+class Bound(Struct, frozen=True):
     """The highest or the lowest value that steady state allows, in the measure's unit."""
 
     at_most: bool
@@ -112,8 +112,7 @@ class Bound:
         return f"{'<=' if self.at_most else '>='} {self.value:g}"
 
 
-@dataclass(frozen=True, slots=True)
-class Measure:
+class Measure(Struct, frozen=True):
     """A figure of the cluster that conditions and criteria can name."""
 
     name: str

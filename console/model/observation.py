@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 from .crash import CRASH_LOG_KIND
 from .finite_number import read_finite
 from .reads import READER
 
 
-@dataclass(frozen=True, slots=True)
-class Observation:
+class Observation(Struct, frozen=True):
     """One thing that a source has learnt about the cluster. All else is calculated from a stream of these."""
 
     t: float  # seconds since the session began (monotonic)
@@ -95,8 +95,7 @@ _REACH_BY_ERROR = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class HttpResponse:
+class HttpResponse(Struct, frozen=True):
     """An HTTP response or the failure to get one, as in a flight record: `{status, body}` or `{error, msg}`."""
 
     reach: Reach
@@ -109,7 +108,7 @@ class HttpResponse:
 
     @staticmethod
     def parse(data: Any) -> HttpResponse:
-        """Return the response in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy answer."""
+        """Return the response in recorded data; data that holds none becomes `Reach.UNKNOWN`, never a healthy one."""
         if not isinstance(data, Mapping):
             return HttpResponse(Reach.UNKNOWN, detail="not an answer")
         rtt_ms = read_finite(data.get("rtt_ms"))

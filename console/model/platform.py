@@ -8,12 +8,13 @@ from __future__ import annotations
 import importlib
 import pkgutil
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
 from types import ModuleType
 from typing import Any
 from urllib.parse import quote
+
+from msgspec import Struct, field
 
 from .exit_codes import ExitCode
 from .observation import DOCKER, KUBE, PLATFORM
@@ -41,8 +42,7 @@ class Action(StrEnum):
     RAISE_MEMORY_LIMIT = "raise-memory-limit"
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterOption:
+class ClusterOption(Struct, frozen=True):
     """An option of the command line by which a user names a cluster of one platform."""
 
     flag: str
@@ -60,8 +60,7 @@ def _build_no_address(_given: GivenOptions) -> str:
     return ""
 
 
-@dataclass(frozen=True, slots=True)
-class Traits:
+class Traits(Struct, frozen=True):
     """The facts about a platform that detection, diagnosis and screens need.
 
     Commands may have the blanks `{c}`, `{container}`, `{network}` and `{place}`. `place` fills the last one; it has

@@ -7,7 +7,8 @@ takes a run of characters whole or not at all (possessive), and each pass contin
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from .secret_names import hide_tokens, is_secret_name
 
@@ -28,8 +29,7 @@ _HARMLESS_VALUE = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _SecretLead:
+class _SecretLead(Struct, frozen=True):
     """The text before a secret."""
 
     pattern: re.Pattern[str]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
+
+from msgspec import Struct
 
 from .cluster import Cluster, PdRegion, PdStore
 from .component import natural_sort_key
@@ -22,8 +23,7 @@ def hash_placement(cluster: Cluster) -> int | None:
     return hash(counts) if counts else None
 
 
-@dataclass(frozen=True, slots=True)
-class MoveSeries:
+class MoveSeries(Struct, frozen=True):
     """The latest series of changes without a break, as of the look at `t`."""
 
     t: float = 0.0
@@ -79,8 +79,7 @@ class RegionState(StrEnum):
     OK = "ok"
 
 
-@dataclass(frozen=True, slots=True)
-class RegionHealth:
+class RegionHealth(Struct, frozen=True):
     """A region with its state, and the states of its peers by the names of their stores."""
 
     region: PdRegion

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from .experiment import Sample
 from .measures import SAMPLED_MEASURES, Measure
 
 
-@dataclass(frozen=True, slots=True)
-class MeasureBehaviour:
+class MeasureBehaviour(Struct, frozen=True):
     """The medians of one measure in each phase; None if it was not measured."""
 
     measure: Measure

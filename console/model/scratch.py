@@ -7,8 +7,9 @@ import math
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from .text import clean_line
 
@@ -85,8 +86,7 @@ class ConvertedConfig(NamedTuple):
     unsupported_keys: list[str]  # no setting can express them, such as a list of tables
 
 
-@dataclass(frozen=True, slots=True)
-class ScratchSpec:
+class ScratchSpec(Struct, frozen=True):
     """What a scratch lab consists of, on whatever platform."""
 
     stores: int = DEFAULT_STORES

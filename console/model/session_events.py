@@ -6,9 +6,10 @@ The timeline, the flight record and the tickets are made by sinks. `t`: session 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
+
+from msgspec import Struct
 
 from .diagnosis import DiagnosisRun
 from .experiment import Run
@@ -18,8 +19,7 @@ from .incident import Incident
 REPOSITORY_SOURCE = "github"  # the source of these events on the timeline and in alert routes
 
 
-@dataclass(frozen=True, slots=True)
-class RepositoryEvent:
+class RepositoryEvent(Struct, frozen=True):
     """An event of the watched repository."""
 
     at_wall: float  # Unix seconds
@@ -49,8 +49,7 @@ class IncidentChange(StrEnum):
     REOPENED = "reopened"
 
 
-@dataclass(frozen=True, slots=True)
-class IncidentChanged:
+class IncidentChanged(Struct, frozen=True):
     """An incident was opened, was seen by another vantage point, ended, or was reopened."""
 
     t: float
@@ -58,16 +57,14 @@ class IncidentChanged:
     incident: Incident
 
 
-@dataclass(frozen=True, slots=True)
-class DiagnosisDone:
+class DiagnosisDone(Struct, frozen=True):
     """A diagnosis ended: it is complete, failed or cancelled."""
 
     t: float
     run: DiagnosisRun
 
 
-@dataclass(frozen=True, slots=True)
-class Injected:
+class Injected(Struct, frozen=True):
     """A fault was injected."""
 
     t: float
@@ -77,8 +74,7 @@ class Injected:
     elsewhere: bool = False  # by another console, a command or Chaos Toolkit
 
 
-@dataclass(frozen=True, slots=True)
-class Refused:
+class Refused(Struct, frozen=True):
     """A request was refused by the guard or by an earlier check."""
 
     t: float
@@ -89,8 +85,7 @@ class Refused:
     attempts: Sequence[Injection] = ()  # those of its injections that had begun by then
 
 
-@dataclass(frozen=True, slots=True)
-class RevertBegun:
+class RevertBegun(Struct, frozen=True):
     """A revert of these injections began."""
 
     t: float
@@ -99,8 +94,7 @@ class RevertBegun:
     source: str = ""  # the author of its line in the timeline, empty if the timeline says it already
 
 
-@dataclass(frozen=True, slots=True)
-class FaultRemoved:
+class FaultRemoved(Struct, frozen=True):
     """A fault was removed from the system; whether the system has recovered is not verified yet."""
 
     t: float
@@ -108,24 +102,21 @@ class FaultRemoved:
     revealed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Reverted:
+class Reverted(Struct, frozen=True):
     """A revert ended, with its result."""
 
     t: float
     result: Revert
 
 
-@dataclass(frozen=True, slots=True)
-class RunEnded:
+class RunEnded(Struct, frozen=True):
     """An experiment ended and its report is written."""
 
     t: float
     run: Run
 
 
-@dataclass(frozen=True, slots=True)
-class Noted:
+class Noted(Struct, frozen=True):
     """A line for the timeline."""
 
     t: float

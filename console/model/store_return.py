@@ -6,13 +6,12 @@ start. Verification after a revert, rolling restarts, `up`, the recovery of expe
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 SERVING_STATES = ("Up", "Serving")  # state_name; PD also has node_state words for the same
 
 
-@dataclass(frozen=True, slots=True)
-class StoreSigns:
+class StoreSigns(Struct, frozen=True):
     """The evidence about a store whose port answers. Both times are of one clock, in seconds; None: unknown."""
 
     pd_state: str

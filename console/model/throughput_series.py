@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import groupby
 from statistics import median
+
+from msgspec import Struct
 
 from .client_stats import (
     BASELINE_INTERVALS,
@@ -28,8 +29,7 @@ from .reads import ReadRound
 ALL_REGIONS_PERCENT = 100.0
 
 
-@dataclass(frozen=True, slots=True)
-class Loss:
+class Loss(Struct, frozen=True):
     """A stretch of time in which clients got less than usual."""
 
     began: float
@@ -37,8 +37,7 @@ class Loss:
     stall: Stall
 
 
-@dataclass(frozen=True, slots=True)
-class ThroughputSeries:
+class ThroughputSeries(Struct, frozen=True):
     """The throughput over time, by the best source on clients."""
 
     intervals: Sequence[Interval] = ()

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from enum import StrEnum
 from types import MappingProxyType
+
+from msgspec import Struct, field
 
 from console.model.text import format_utc_clock
 
@@ -42,8 +43,7 @@ class TicketAct(StrEnum):
     POSTMORTEM = "postmortem"  # writes a draft
 
 
-@dataclass(frozen=True, slots=True)
-class TicketEntry:
+class TicketEntry(Struct, frozen=True):
     """One line of a ticket's history."""
 
     at_wall: float  # Unix seconds
@@ -52,8 +52,7 @@ class TicketEntry:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class Ticket:
+class Ticket(Struct, frozen=True):
     """One cause (`component`, `symptom`) on one lab.
 
     Times are Unix seconds; `began_wall` and `over_wall` belong to the newest of its `count` occurrences, `over_wall`

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from enum import StrEnum
+
+from msgspec import Struct, field
 
 from .client_stats import ClientStats
 from .cluster import EMPTY_MAPPING, Cluster
@@ -17,8 +18,7 @@ SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated clu
 ANSWER_FIELDS = ("kind", "component", "since", "evidence", "action")  # of an answer; the first two earn the most points
 
 
-@dataclass(frozen=True, slots=True)
-class DrillEntry:
+class DrillEntry(Struct, frozen=True):
     """A drill in the list of those that can be started."""
 
     name: str
@@ -27,8 +27,7 @@ class DrillEntry:
     best: int | None = None  # the points of the best attempt, None without one
 
 
-@dataclass(frozen=True, slots=True)
-class DrillSheet:
+class DrillSheet(Struct, frozen=True):
     """The state of a drill, as the learner may see it."""
 
     name: str
@@ -57,8 +56,7 @@ class Mode(StrEnum):
     REPLAY = "REPLAY"
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineEvent:
+class TimelineEvent(Struct, frozen=True):
     """One line of the timeline."""
 
     t: float
@@ -67,16 +65,14 @@ class TimelineEvent:
     tone: str = "info"  # info, good, warn, bad, act (an act of the operator)
 
 
-@dataclass(frozen=True, slots=True)
-class FaultEntry:
+class FaultEntry(Struct, frozen=True):
     """A fault kind, and whether it can be injected here."""
 
     fault: Fault
     availability: Availability
 
 
-@dataclass(frozen=True, slots=True)
-class Timer:
+class Timer(Struct, frozen=True):
     """The detection timer of one injection, or of an incident without one. Times are on the session clock.
 
     `zero` is the start: just before the engine call. `lanes` holds the time of detection by each vantage point.
@@ -108,8 +104,7 @@ class Timer:
         return min((t for _, t in self.lanes if t is not None), default=None)
 
 
-@dataclass(frozen=True, slots=True)
-class RevertProgress:
+class RevertProgress(Struct, frozen=True):
     """The progress of the kill switch: `done` of `total`, and the results so far."""
 
     total: int
@@ -119,8 +114,7 @@ class RevertProgress:
     at: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class Playback:
+class Playback(Struct, frozen=True):
     """The position of a replay."""
 
     position: float
@@ -142,8 +136,7 @@ class ChapterFocus(StrEnum):
     CARD = "card"
 
 
-@dataclass(frozen=True, slots=True)
-class Chapter:
+class Chapter(Struct, frozen=True):
     """The caption of a guided demo: `number` of `total`.
 
     `notes` are for the presenter, `following` is the title of the next chapter, `passes`: `space` skips the present
@@ -162,8 +155,7 @@ class Chapter:
     focus: ChapterFocus | None = None  # the screen highlights or opens it
 
 
-@dataclass(frozen=True, slots=True)
-class ExperimentEntry:
+class ExperimentEntry(Struct, frozen=True):
     """One experiment that can be run, with the fields of a list and its preview."""
 
     name: str
@@ -179,8 +171,7 @@ class ExperimentEntry:
     duration_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class Gauge:
+class Gauge(Struct, frozen=True):
     """One measure of a run, live."""
 
     name: str
@@ -196,8 +187,7 @@ class Gauge:
         return None if self.baseline is None or self.live is None else self.live - self.baseline
 
 
-@dataclass(frozen=True, slots=True)
-class ExperimentRun:
+class ExperimentRun(Struct, frozen=True):
     """The experiment that is running or ran last.
 
     During the run both are as they would be evaluated at present.
@@ -224,8 +214,7 @@ class ExperimentRun:
         return not self.status
 
 
-@dataclass(frozen=True, slots=True)
-class View:
+class View(Struct, frozen=True):
     """All data that a screen needs; replaced as a whole, never mutated."""
 
     seq: int
@@ -289,8 +278,7 @@ class View:
         return tuple(i for i in self.active if i.state is not InjectionState.INTENT)
 
 
-@dataclass(frozen=True, slots=True)
-class UsageSeries:
+class UsageSeries(Struct, frozen=True):
     """One measure of an instance over the last minutes, oldest value first."""
 
     name: str
@@ -298,8 +286,7 @@ class UsageSeries:
     values: tuple[float | None, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class ComponentDetails:
+class ComponentDetails(Struct, frozen=True):
     """The data of the details screen of one component, fetched on demand. Its texts are cleaned."""
 
     component: str

@@ -12,9 +12,10 @@ import socket
 import struct
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.observation import Observation
 from console.tikv.tls import NO_TLS, TlsAccess
@@ -34,8 +35,7 @@ _MIN_RTT_OFFSET = 148
 _STRUCT_BYTES = 152
 
 
-@dataclass(frozen=True, slots=True)
-class TcpInfo:
+class TcpInfo(Struct, frozen=True):
     """The kernel's figures of one connection."""
 
     resent: int = 0  # the segments that were retransmitted since it began

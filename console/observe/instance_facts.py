@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
+
+from msgspec import Struct, field
 
 from console.model.component import Role
 from console.tikv.address import join_address
@@ -17,8 +18,7 @@ HELPER_LABEL = "chaos-console.injection"  # on every helper container: the injec
 CONFIG_FILES_LABEL = "com.docker.compose.project.config_files"  # paths on the machine that started the project
 
 
-@dataclass(frozen=True, slots=True)
-class InstanceFacts:
+class InstanceFacts(Struct, frozen=True):
     """The state of one server or client at one moment, as its platform tells it."""
 
     id: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
+
+from msgspec import Struct
 
 from console.model.crash import LoggedEnd
 from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_instance_event
@@ -19,8 +20,7 @@ MAX_ADDRESSES = 40  # of one instance in a record
 _SHOWN_LABELS = ("com.docker.compose.service", "chaos-console.allow", "chaos-console.environment")
 
 
-@dataclass(frozen=True, slots=True)
-class SourceSink:
+class SourceSink(Struct, frozen=True):
     """The session's side of a platform's source."""
 
     directory: ComponentAddresses  # the address book that the source writes

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.cluster import SQL_SERVERS_KIND
 from console.model.observation import Observation
@@ -49,8 +50,7 @@ REGION_CHECKS = ("miss-peer", "down-peer", "pending-peer", "offline-peer", "extr
 Reduce = Callable[[Any], Any]
 
 
-@dataclass(frozen=True, slots=True)
-class PdPoll:
+class PdPoll(Struct, frozen=True):
     """One request that PD is asked again and again."""
 
     kind: str  # of the observation

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
 from functools import partial
+
+from msgspec import Struct, field
 
 from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role
@@ -80,8 +81,7 @@ STATUS_SEARCH_PERIOD_S = 10.0
 SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
 
 
-@dataclass(frozen=True, slots=True)
-class Plan:
+class Plan(Struct, frozen=True):
     """The plan of what a session observes."""
 
     instances: InstanceReader | None = None  # without them only PD is asked

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.reads import MAX_SAMPLED_REGIONS, ReadRound, ServedRead
 
@@ -22,8 +23,7 @@ SAMPLE_PERIOD_S = 20.0  # between two samples
 MAX_READS_PER_ROUND = 8  # that are begun while all regions serve; further stores take turns
 
 
-@dataclass(eq=False, slots=True)
-class SampledRegion:
+class SampledRegion(Struct, eq=False):
     """A region of the sample, known by the key that is read in it."""
 
     key: bytes
@@ -31,8 +31,7 @@ class SampledRegion:
     read_in_round: int = -1  # the round in which its latest read began
 
 
-@dataclass(eq=False, slots=True)
-class OpenRead:
+class OpenRead(Struct, eq=False):
     """A read that its region has not served yet."""
 
     region: SampledRegion
@@ -40,8 +39,7 @@ class OpenRead:
     has_polled_all: bool = False  # whether it has gone to every store of its region
 
 
-@dataclass(frozen=True, slots=True)
-class ReadRequest:
+class ReadRequest(Struct, frozen=True):
     """One request of a read. Its sender reports the outcome to `ReadRounds.take_answer`."""
 
     read: OpenRead

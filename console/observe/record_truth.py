@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
 from typing import Any
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultWord
@@ -28,8 +30,7 @@ _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (
 _TIMES_BY_KIND = {"injected": ("applied",), "revert": ("ended",), "reverted": ("ended", "removed")}
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedInjection:
+class RecordedInjection(Struct, frozen=True):
     """One injection as its injector noted it."""
 
     fault: str | None

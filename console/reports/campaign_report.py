@@ -5,8 +5,9 @@ from __future__ import annotations
 import shlex
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
@@ -23,8 +24,7 @@ SAME_SHARE = 0.1  # medians count as the same if they differ by less than this s
 SAME_S = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class CampaignRecord:
+class CampaignRecord(Struct, frozen=True):
     """A campaign with all its data."""
 
     campaign: StoredCampaign
@@ -137,8 +137,7 @@ def _build_item_data(record: CampaignRecord, i: StoredItem) -> dict[str, Any]:
 # -- budget -----------------------------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class BudgetSpending:
+class BudgetSpending(Struct, frozen=True):
     """One part of the budget."""
 
     what: str

@@ -10,11 +10,11 @@ import re
 import socket
 import tarfile
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import yaml
+from msgspec import Struct
 
 from console.model.experiment import Run
 from console.model.text import (
@@ -36,8 +36,7 @@ _ADDRESS = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<=\[)[0-9
 _HOME_FOLDER = re.compile(r"/(?:home|Users)/[^/\s\"']+|/root(?=/)")
 
 
-@dataclass(frozen=True, slots=True)
-class Evidence:
+class Evidence(Struct, frozen=True):
     """What the servers say about themselves at the end of a run, by component."""
 
     settings: Mapping[str, Any]

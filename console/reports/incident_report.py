@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from statistics import median
+
+from msgspec import Struct
 
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
@@ -70,8 +71,7 @@ def evaluate_record(
     return pipeline
 
 
-@dataclass(frozen=True, slots=True)
-class ClientImpact:
+class ClientImpact(Struct, frozen=True):
     """The effect on clients."""
 
     baseline_ops: float  # median operations/s of the minute before
@@ -86,8 +86,7 @@ class ClientImpact:
         return self.lost / self.baseline_ops if self.baseline_ops else 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class IncidentReport:
+class IncidentReport(Struct, frozen=True):
     """The report of an incident."""
 
     began_wall: float  # Unix seconds
@@ -97,7 +96,7 @@ class IncidentReport:
     diagnosis: Diagnosis
     impact: ClientImpact | None
     injector: tuple[tuple[float, str], ...] = ()  # the injector's own records of that time, with the same times
-    stats: ClientStats = ClientStats()  # noqa: RUF009 - it is frozen
+    stats: ClientStats = ClientStats()
     platform: str = DOCKER  # the name of the platform's vantage point
 
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.component import natural_sort_key
 from console.model.listed_rows import Kpi, KpiResult
@@ -34,8 +35,7 @@ TARGET_INTERVAL_H = 24.0
 TARGET_CONFIRMED = 80.0  # percent of the runs that confirmed or rejected their hypothesis
 
 
-@dataclass(frozen=True, slots=True)
-class UnplannedOutage:
+class UnplannedOutage(Struct, frozen=True):
     """One occurrence of a ticket that no injection caused. Unix seconds."""
 
     component: str

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from statistics import fmean, median
 from typing import TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.text import escape_markdown_cell, format_table_head, pluralize
@@ -139,8 +141,7 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
     return [Kpi(name, float(value), "", "-", KpiResult.COUNT, sample) for name, value, sample in figures]
 
 
-@dataclass(frozen=True, slots=True)
-class PeriodFigures:
+class PeriodFigures(Struct, frozen=True):
     """The data and figures of a period, in Unix seconds.
 
     `outages`: those that no injection caused; `demos`: how many were played, which are no runs; `minutes`: how clients

@@ -7,7 +7,8 @@ becomes an open question.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.diagnose.client_words import describe_client_stats
 from console.model.diagnosis import Hypothesis
@@ -41,8 +42,7 @@ _AUTOMATIC_ENTRIES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class PostmortemCase:
+class PostmortemCase(Struct, frozen=True):
     """The facts from which the post-mortem of an incident is drafted."""
 
     ticket: Ticket

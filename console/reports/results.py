@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from xml.etree.ElementTree import Element, indent, tostring
+
+from msgspec import Struct, field
 
 from console.model.campaign import CampaignState
 from console.model.exit_codes import ExitCode
@@ -17,8 +18,7 @@ from .markup import OwnText
 from .markup import build_element as tag
 
 
-@dataclass(frozen=True, slots=True)
-class RunCheck:
+class RunCheck(Struct, frozen=True):
     """A criterion or a mandatory gate of a run."""
 
     name: str
@@ -26,8 +26,7 @@ class RunCheck:
     passed: bool | None  # None if it could not be evaluated
 
 
-@dataclass(slots=True)
-class Results:
+class Results(Struct):
     """All that a command has run, for its page of results.
 
     `runs` and `left_out` are by name, the latter with the reason.

@@ -5,8 +5,10 @@ from __future__ import annotations
 import statistics
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from functools import partial
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.experiment import Status, shorten_status
 from console.model.fault import Outcome
@@ -24,8 +26,7 @@ _MORE_IS_BETTER = {"throughput": True, "latency": False, "errors": False, "cover
 Series = Sequence[StoredRun]
 
 
-@dataclass(frozen=True, slots=True)
-class _Figure:
+class _Figure(Struct, frozen=True):
     """A number that every run may have."""
 
     name: str

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Sequence
-from dataclasses import dataclass
 from email.message import EmailMessage
 from email.policy import SMTP
 from email.utils import format_datetime, make_msgid
+
+from msgspec import Struct
 
 from console.model.experiment import Status
 from console.model.listed_rows import TrialOutcome
@@ -35,8 +36,7 @@ _PAGE_STYLE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class WeekContext:
+class WeekContext(Struct, frozen=True):
     """The data from outside its week that the weekly letter needs."""
 
     runs: Sequence[StoredRun] = ()  # of all weeks of the trend

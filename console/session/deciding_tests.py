@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.cluster import Cluster, Probe
@@ -112,8 +113,7 @@ def _is_answering(seen: Probe) -> bool:
     return seen.reach.answered
 
 
-@dataclass(slots=True)
-class DecidingTestRunner:
+class DecidingTestRunner(Struct):
     """The tests that decide between two explanations of an incident, and their results."""
 
     results: dict[str, str] = field(default_factory=dict)  # one line of result of the deciding test, by incident

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.signatures import load_signatures

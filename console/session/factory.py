@@ -7,7 +7,8 @@ import contextlib
 import datetime
 import uuid
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.lab import Lab, build_tls

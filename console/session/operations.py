@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.faults.platform import get_platform

@@ -3,8 +3,9 @@ open a session."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from pathlib import Path
+
+from msgspec import Struct, field
 
 from console.model.platform import format_kube_address
 from console.settings import Settings, get_state_dir
@@ -12,8 +13,7 @@ from console.settings import Settings, get_state_dir
 SIMULATED_STORES = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Options:
+class Options(Struct, frozen=True):
     """The options from the command line."""
 
     sim: bool | None = None  # None simulates only if no lab is found

@@ -12,7 +12,8 @@ import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from dataclasses import asdict
+
+from msgspec import to_builtins
 
 from console.faults.scratch import lifecycle
 from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
@@ -74,7 +75,9 @@ async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s:
     for warning in lifecycle.get_host(record).list_warnings():
         emit(f"warning: {warning}")
     write_record(record)  # Only a lab that has a record is ever removed.
-    await _audit("scratch-up", record.name, platform=record.platform, programs=record.programs, **asdict(record.spec))
+    await _audit(
+        "scratch-up", record.name, platform=record.platform, programs=record.programs, **to_builtins(record.spec)
+    )
     async with lock_lab(record.name):
         return await lifecycle.build_lab(record, emit, timeout_s)
 

@@ -12,9 +12,11 @@ import os
 import socket
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import urlsplit
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.boundary import caps, json_text, text_file
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
@@ -38,8 +40,7 @@ _SETUP_HINTS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class _CheckedService:
+class _CheckedService(Struct, frozen=True):
     """A service whose state is checked."""
 
     name: str

@@ -11,7 +11,9 @@ import logging
 import os
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import DiagnosedIncident
@@ -52,8 +54,7 @@ MAX_WAITING_EVENTS = 50  # events of a kind that may wait to be written
 MAX_EVIDENCE_LINES = 12  # lines
 
 
-@dataclass(frozen=True, slots=True)
-class _WrittenState:
+class _WrittenState(Struct, frozen=True):
     """The state of an incident as its ticket last had it."""
 
     ticket: str

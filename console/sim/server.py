@@ -23,11 +23,12 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
 from aiohttp import web
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.boundary.listener import close_listener
 from console.sim.physics.world import World
@@ -56,8 +57,7 @@ MAX_FOLDER_LENGTH = 86
 KUBECONFIG_NAME = "kubeconfig"
 
 
-@dataclass(frozen=True, slots=True)
-class SimAddresses:
+class SimAddresses(Struct, frozen=True):
     """The addresses of a simulated cluster."""
 
     docker_host: str

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.diagnosis import Advice
 from console.model.text import redact_known_secrets
@@ -13,8 +14,7 @@ from .database import Database
 DAY_S = 86_400
 
 
-@dataclass(frozen=True, slots=True)
-class Turn:
+class Turn(Struct, frozen=True):
     """One question and its answer."""
 
     at_wall: float  # Unix seconds

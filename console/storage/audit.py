@@ -14,10 +14,11 @@ import os
 import sys
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import cache
 from sqlite3 import Connection
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.correlation import get_correlation_id
 from console.model.text import clean_structure
@@ -53,8 +54,7 @@ def _find_tty() -> str:
     return ""
 
 
-@dataclass(frozen=True, slots=True)
-class AuditRow:
+class AuditRow(Struct, frozen=True):
     """One row of the log."""
 
     seq: int
@@ -70,8 +70,7 @@ class AuditRow:
         return _hash_row(key, self.seq, self.at_wall, self.actor, self.action, self.data, self.previous)
 
 
-@dataclass(frozen=True, slots=True)
-class AuditCheck:
+class AuditCheck(Struct, frozen=True):
     """The result of a check."""
 
     rows: int

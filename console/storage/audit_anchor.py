@@ -15,8 +15,9 @@ import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass
 from pathlib import Path
+
+from msgspec import Struct, to_builtins
 
 from console.model.data_folder import make_private_folder, refuse_link
 
@@ -32,8 +33,7 @@ class AnchorError(Exception):
     """A file beside the log cannot be trusted; the message is one sentence."""
 
 
-@dataclass(frozen=True, slots=True)
-class AuditKey:
+class AuditKey(Struct, frozen=True):
     """The key that seals the log."""
 
     secret: bytes
@@ -46,8 +46,7 @@ class AuditKey:
         return hmac.new(self.secret, text.encode("utf-8", "surrogatepass"), hashlib.sha256).hexdigest()
 
 
-@dataclass(frozen=True, slots=True)
-class Anchor:
+class Anchor(Struct, frozen=True):
     """A known length of the log: it had `count` rows, and the last one's hash was `hash`."""
 
     count: int
@@ -177,7 +176,7 @@ def is_same_log(old: Anchor, hashes: list[str]) -> bool:
 
 
 def _seal_anchor(key: AuditKey, anchor: Anchor) -> str:
-    text = json.dumps(asdict(anchor))
+    text = json.dumps(to_builtins(anchor))
     return f"{text} {key.seal(text)}\n"
 
 

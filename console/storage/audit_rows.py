@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from . import audit
 from .audit import AuditRow
@@ -50,8 +51,7 @@ async def list_counts(db: Database, since: float, until: float) -> list[AuditCou
     return counts
 
 
-@dataclass(frozen=True, slots=True)
-class LoginHour:
+class LoginHour(Struct, frozen=True):
     """An hour in which a person did something that the audit log has."""
 
     at_wall: float  # its start, in Unix seconds
@@ -69,8 +69,7 @@ async def list_login_hours(db: Database, since: float, until: float) -> list[Log
     return [LoginHour(float(at), str(login)) for at, login in rows if login]
 
 
-@dataclass(frozen=True, slots=True)
-class JobResult:
+class JobResult(Struct, frozen=True):
     """The end of a job."""
 
     at_wall: float  # Unix seconds

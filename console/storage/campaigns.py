@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
 from sqlite3 import Connection, Row
 from typing import Any
+
+from msgspec import Struct, to_builtins
+from msgspec.structs import replace
 
 from console.model.campaign import Budget, Campaign, CampaignSpending, CampaignState, ItemState, Slo, format_item_name
 from console.model.experiment import SteadyStateLimits
@@ -20,8 +22,7 @@ LEASE_NAME = "campaign"
 LEASE_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
-class StoredCampaign:
+class StoredCampaign(Struct, frozen=True):
     """A campaign as the database keeps it.
 
     Times are Unix seconds.
@@ -43,8 +44,7 @@ class StoredCampaign:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class StoredItem:
+class StoredItem(Struct, frozen=True):
     """One attempt at one run."""
 
     seq: int
@@ -78,7 +78,7 @@ async def add_campaign(db: Database, campaign: StoredCampaign, planned: Campaign
                 c.title,
                 c.source,
                 c.digest,
-                json.dumps(asdict(c.budget)),
+                json.dumps(to_builtins(c.budget)),
                 json.dumps(c.stop_on),
                 json.dumps(dict(c.options)),
                 c.project,

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from dataclasses import astuple, dataclass
+
+from msgspec import Struct
+from msgspec.structs import astuple
 
 from .database import Database
 
@@ -12,8 +14,7 @@ PASSING_POINTS = 60  # of 100
 REPEAT_AFTER_S = 3 * 86400.0  # a passed drill is repeated after this time
 
 
-@dataclass(frozen=True, slots=True)
-class Attempt:
+class Attempt(Struct, frozen=True):
     """One learner's attempt at a drill, with its score."""
 
     who: str  # a login

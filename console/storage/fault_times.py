@@ -6,7 +6,8 @@ import json
 import math
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.fault_catalogue import LOAD_FAULTS
 from console.model.ticket import WHOLE_CLUSTER, Ticket
@@ -23,8 +24,7 @@ LINKING_ACTOR = "another process"
 REVERTED_REASON = "its injected fault was completely reverted; no console watched the recovery"
 
 
-@dataclass(frozen=True, slots=True)
-class StepTimes:
+class StepTimes(Struct, frozen=True):
     """Seconds of one injection. None: it never came so far."""
 
     injected_s: float | None  # from its entry in the journal until its effect was read back
@@ -54,8 +54,7 @@ def _subtract(end: float | None, begin: float | None) -> float | None:
     return None if end is None or begin is None else max(0.0, end - begin)
 
 
-@dataclass(frozen=True, slots=True)
-class FaultTime:
+class FaultTime(Struct, frozen=True):
     """The time in which one injection was live.
 
     Times are Unix seconds; `ended_wall` is that of its latest step, or its expiry.

@@ -9,9 +9,11 @@ import json
 import logging
 import time
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
 from sqlite3 import Connection, Row
 from typing import Any, TypeVar
+
+from msgspec import Struct, to_builtins
+from msgspec.structs import replace
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.model.text import format_utc
@@ -37,8 +39,7 @@ _PLAIN_COLUMNS = (
 LIVE_CONDITION = "state NOT IN ('reverted', 'gone-with-target')"  # InjectionState.live, as SQL
 
 
-@dataclass(frozen=True, slots=True)
-class Damage:
+class Damage(Struct, frozen=True):
     """A damage that was found in the journal."""
 
     at_wall: float  # Unix seconds when it was found
@@ -215,7 +216,7 @@ def _add_step(db: Connection, injection: Injection, note: str) -> None:
 
 def _build_row(injection: Injection) -> dict[str, Any]:
     row = {name: getattr(injection, name) for name in _PLAIN_COLUMNS}
-    row |= {"state": injection.state.value, "targets": json.dumps([asdict(t) for t in injection.targets])}
+    row |= {"state": injection.state.value, "targets": json.dumps([to_builtins(t) for t in injection.targets])}
     row |= {name: json.dumps(dict(getattr(injection, name))) for name in ("params", "undo")}
     return {**row, "verified": json.dumps(list(injection.verified))}
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
 from sqlite3 import Row
+
+from msgspec import Struct
 
 from console.model.fault import InjectionEvent
 
@@ -15,8 +16,7 @@ from .leases import CONSOLE_LEASE, find_holder
 EMBEDDED_PREFIX = "embedded "  # prefix of labs that live inside a console's own process
 
 
-@dataclass(frozen=True, slots=True)
-class Arming:
+class Arming(Struct, frozen=True):
     """The arming state of a lab."""
 
     disarmed: bool  # nothing may be injected
@@ -43,8 +43,7 @@ async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, who:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class KnownLab:
+class KnownLab(Struct, frozen=True):
     """A lab that this machine has opened before."""
 
     id: str  # the engine's own id and the project

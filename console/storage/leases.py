@@ -10,10 +10,11 @@ import os
 import pwd
 import sys
 import time
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from sqlite3 import Connection
+
+from msgspec import Struct
 
 from console.model.text import format_utc
 
@@ -28,8 +29,7 @@ _TTY_COUNT = 64  # tty0 to tty63
 _BOOT_ID_BYTES = 64
 
 
-@dataclass(frozen=True, slots=True)
-class Holder:
+class Holder(Struct, frozen=True):
     """The holder of a lease."""
 
     name: str
@@ -146,8 +146,7 @@ async def release_lease(db: Database, lab: str, name: str, who: str) -> None:
     await db.execute("DELETE FROM leases WHERE lab=? AND name=? AND holder=?", (lab, name, who))
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessIdentity:
+class ProcessIdentity(Struct, frozen=True):
     """The identity of a process."""
 
     pid: int

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, fields
 from sqlite3 import Connection, Row
 from typing import Any, cast
+
+from msgspec import Struct
+from msgspec.structs import fields
 
 from console.model.experiment import Run
 from console.model.run_facts import RunFacts
@@ -21,8 +23,7 @@ async def list_needed_records(db: Database) -> frozenset[str]:
     return frozenset(str(row["record"]) for row in rows if row["record"])
 
 
-@dataclass(frozen=True, slots=True)
-class StoredRun:
+class StoredRun(Struct, frozen=True):
     """A run as lists and period reports need it."""
 
     id: str

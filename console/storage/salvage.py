@@ -12,6 +12,8 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from console.model.fault import InjectionState
 from console.model.text import pluralize
 
@@ -29,8 +31,7 @@ _CLOSED_STATES = {s.value for s in InjectionState if not s.live}
 Value = int | float | str | bytes | None
 
 
-@dataclass(frozen=True, slots=True)
-class SchemaColumn:
+class SchemaColumn(Struct, frozen=True):
     """A column of a table."""
 
     type: str

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.text import clean_line
@@ -26,8 +27,7 @@ _WORD_PATTERN = re.compile(r"[^\W_]+")
 _JSON_MARKS = str.maketrans("", "", '"{}[]')  # marks that are removed from JSON columns in snippets
 
 
-@dataclass(frozen=True, slots=True)
-class _SearchedTable:
+class _SearchedTable(Struct, frozen=True):
     """A searched table and how its rows are shown. The last three fields are SQL over `t`, the table itself."""
 
     where: FoundIn

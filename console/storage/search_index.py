@@ -9,13 +9,13 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from .transaction import hold_transaction
 
 
-@dataclass(frozen=True, slots=True)
-class IndexedTable:
+class IndexedTable(Struct, frozen=True):
     """A searched table: its row number column, and the columns whose words are indexed."""
 
     table: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass
 from sqlite3 import Row
+
+from msgspec import Struct
 
 from console.model.experiment import Experiment
 from console.model.fault import Injection
@@ -18,8 +19,7 @@ INTERRUPTED = "INTERRUPTED"
 RUNNING = "RUNNING"
 
 
-@dataclass(frozen=True, slots=True)
-class RunLocation:
+class RunLocation(Struct, frozen=True):
     """The place of a run."""
 
     project: str
@@ -29,8 +29,7 @@ class RunLocation:
     record: str  # its flight record
 
 
-@dataclass(frozen=True, slots=True)
-class BegunRun:
+class BegunRun(Struct, frozen=True):
     """A run's first row."""
 
     id: str

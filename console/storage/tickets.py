@@ -9,9 +9,11 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields
 from sqlite3 import Connection, Row
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import fields
 
 from console.model.diagnosis import SEVERITIES
 from console.model.text import clean_line, clean_structure
@@ -41,8 +43,7 @@ def build_no_ticket_error(name: str) -> TicketError:
     return TicketError(f"there is no ticket {clean_line(name, 40)!r}; `chaos-console tickets list --all` shows them")
 
 
-@dataclass(frozen=True, slots=True)
-class IncidentSnapshot:
+class IncidentSnapshot(Struct, frozen=True):
     """An incident as one console sees it. `mode` and `project` identify the cluster. Times are Unix seconds."""
 
     lab: str

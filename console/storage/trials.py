@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable
-from dataclasses import dataclass
 from sqlite3 import Connection
+
+from msgspec import Struct
 
 from console.model.text import clean_line
 
 from .database import Database
 
 
-@dataclass(frozen=True, slots=True)
-class TrialResult:
+class TrialResult(Struct, frozen=True):
     """The result of one failure mode in one trial."""
 
     trial: int

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from .database import Database
 
@@ -15,8 +16,7 @@ PD_SERVICE = "PD"
 HOUR_S = 3600
 
 
-@dataclass(frozen=True, slots=True)
-class WatchedTime:
+class WatchedTime(Struct, frozen=True):
     """One session's time over one lab, in Unix seconds, and the components that it saw."""
 
     session: str
@@ -42,8 +42,7 @@ async def list_watched_times(db: Database, since: float, until: float, modes: Se
     return [w for w in watched_times if w.mode in modes]
 
 
-@dataclass(frozen=True, slots=True)
-class ClientMinute:
+class ClientMinute(Struct, frozen=True):
     """One minute of one lab."""
 
     lab: str
@@ -106,8 +105,7 @@ async def list_answer_times(db: Database, since: float, until: float, mode: str)
     return [ResponseTime(*row) for row in rows]
 
 
-@dataclass(frozen=True, slots=True)
-class StoreSpace:
+class StoreSpace(Struct, frozen=True):
     """The disk space of one store in one hour. Sizes in bytes."""
 
     store: str

@@ -14,6 +14,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from msgspec import Struct
+
 from .command_line import read_ycsb_properties
 
 RECORD_COUNT = 8
@@ -21,8 +23,7 @@ NOT_WRITTEN = "the canary could not be written"
 _SAFE_ADDRESS = re.compile(r"[\w.,:\[\]/-]+")
 
 
-@dataclass(frozen=True, slots=True)
-class LoadClient:
+class LoadClient(Struct, frozen=True):
     """The container that writes the canary records."""
 
     id: str

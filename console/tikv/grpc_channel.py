@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 
 from google.protobuf.message import DecodeError
@@ -10,6 +9,7 @@ from grpclib.client import Channel
 from grpclib.config import Configuration
 from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
 from h2.exceptions import H2Error
+from msgspec import Struct
 
 from .address import join_address
 from .tls import TlsAccess
@@ -17,8 +17,7 @@ from .tls import TlsAccess
 CALL_ERRORS = (OSError, GRPCError, ProtocolError, StreamTerminatedError, H2Error, DecodeError)  # with TimeoutError
 
 
-@dataclass(frozen=True, slots=True)
-class Endpoint:
+class Endpoint(Struct, frozen=True):
     """The place where this machine reaches a server."""
 
     component: str

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
+from msgspec import Struct
+
 from console.boundary import caps, http_body, json_text
 from console.boundary.shapes import read_mapping
 from console.model.text import clean_line, register_credentials
@@ -36,8 +38,7 @@ LOCAL_HEADERS = {"PD-Allow-follower-handle": "true"}
 Members = Callable[[], Awaitable[Mapping[str, str]]]
 
 
-@dataclass(frozen=True, slots=True)
-class PdResponse:
+class PdResponse(Struct, frozen=True):
     """The outcome of one request."""
 
     member: str

@@ -7,11 +7,11 @@ Which rules hold for a key follows tikv/pd, `pkg/schedule/placement`: rules are 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Literal
 
 import msgspec
+from msgspec import Struct
 
 from console.model.cluster_level import DEFAULT_REPLICAS
 
@@ -20,8 +20,7 @@ from .pd_responses import ResponseError
 MAX_RULES = 20_000  # TiDB makes a few for each table or partition with a policy
 
 
-@dataclass(frozen=True, slots=True)
-class VoterRule:
+class VoterRule(Struct, frozen=True):
     """So many voters of a region, on any stores but the excluded ones."""
 
     count: int
@@ -32,8 +31,7 @@ class VoterRule:
         return min(self.count, len(set(stores) - self.excluded))
 
 
-@dataclass(frozen=True, slots=True)
-class VoterLayout:
+class VoterLayout(Struct, frozen=True):
     """The voters of all regions for which the same rules hold."""
 
     rules: tuple[VoterRule, ...]
@@ -49,8 +47,7 @@ class VoterLayout:
         return min(len(holders), sum(rule.count_among(holders) for rule in self.rules))
 
 
-@dataclass(frozen=True, slots=True)
-class Placement:
+class Placement(Struct, frozen=True):
     """The layouts of the voters of all regions."""
 
     layouts: tuple[VoterLayout, ...] = (VoterLayout((VoterRule(DEFAULT_REPLICAS),)),)

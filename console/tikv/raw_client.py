@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
+from msgspec import Struct
 
 from console.boundary.protobuf import build_messages
 from console.model.consistency import OperationOutcome
@@ -70,8 +70,7 @@ class Checksum(NamedTuple):
     keys: int
 
 
-@dataclass(frozen=True, slots=True)
-class RawResult:
+class RawResult(Struct, frozen=True):
     """The outcome of one request."""
 
     outcome: OperationOutcome

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
+
+from msgspec import Struct, field
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_int
@@ -16,8 +17,7 @@ from .pd_client import PdClient
 from .region_responses import is_learner
 
 
-@dataclass(slots=True)
-class RegionRoute:
+class RegionRoute(Struct):
     """A region as PD described it last."""
 
     id: int

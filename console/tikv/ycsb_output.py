@@ -11,8 +11,9 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary import caps, json_text
 
@@ -28,8 +29,7 @@ _ERROR_SUFFIX = "_ERR"
 MAX_FIGURE = 1e12
 
 
-@dataclass(frozen=True, slots=True)
-class IntervalRow:
+class IntervalRow(Struct, frozen=True):
     """Figures of one interval, or of one of its operations."""
 
     ops: float
@@ -97,8 +97,7 @@ _P99_HEADING = "99th(us)"
 _P99_COLUMN = 10  # column to use without a heading; the order of columns has never changed
 
 
-@dataclass(frozen=True, slots=True)
-class SummaryRow:
+class SummaryRow(Struct, frozen=True):
     """Figures of one operation since the start of the run."""
 
     operation: str

@@ -8,10 +8,10 @@ import itertools
 import logging
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from pkgutil import resolve_name
 
+from msgspec.structs import replace
 from rich.console import RenderableType
 from textual import on
 from textual.message_pump import MessagePump

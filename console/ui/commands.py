@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from console.extras import load_extra
 from console.model.component import natural_sort_key
@@ -32,8 +33,7 @@ LOAD_WORDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Suggestion:
+class Suggestion(Struct, frozen=True):
     """A completion: the whole line that it makes, the word to show, and a hint."""
 
     line: str
@@ -41,8 +41,7 @@ class Suggestion:
     hint: str
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(Struct, frozen=True):
     """A parsed command. `text` is everything after the verb."""
 
     verb: str
@@ -53,8 +52,7 @@ class Command:
     params: Mapping[str, float] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(Struct, frozen=True):
     """The reason why a line is not a valid command, in one sentence."""
 
     reason: str

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from dataclasses import dataclass
 from statistics import median_low
 
+from msgspec import Struct
 
-@dataclass(frozen=True, slots=True)
-class FigureNoise:
+
+class FigureNoise(Struct, frozen=True):
     """The usual noise of a figure: changes by at most `min_change` (in its own unit) or by the factor `max_factor`.
 
     The figure is the median of its last `median_of` values: among nine, one late answer changes nothing; with one, a
@@ -34,8 +34,7 @@ OPS_NOISE = FigureNoise(5.0, 1.12, median_of=1)
 LATENCY_NOISE = FigureNoise(0.3, 1.5, median_of=3)
 
 
-@dataclass(slots=True)
-class _Figure:
+class _Figure(Struct):
     shown: float
     at: float
     recent: deque[float]

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from msgspec import Struct
+from msgspec.structs import replace
 from textual.binding import Binding
 
 
@@ -43,8 +44,7 @@ class Where(StrEnum):
     OVER = "A screen over the dashboard"
 
 
-@dataclass(frozen=True, slots=True)
-class Key:
+class Key(Struct, frozen=True):
     """One action with its keys, its texts and the place where it works.
 
     The app handles `priority` keys before the focused widget: the kill switch, and the keys that open an input line,

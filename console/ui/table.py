@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
 from functools import lru_cache
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from .styled_text import Line, Span, count_cells, cut, line, measure_width
 
@@ -17,8 +19,7 @@ def normalize_cell(cell: Cell) -> Line:
     return (cell,) if cell and isinstance(cell[0], str) else cell
 
 
-@dataclass(frozen=True, slots=True)
-class Column:
+class Column(Struct, frozen=True):
     """One column: `width` in cells at least; a higher `keep` is left out later; `right` aligns to the right."""
 
     key: str
@@ -28,8 +29,7 @@ class Column:
     right: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Grid:
+class Grid(Struct, frozen=True):
     """The columns that fit, and the gap between them."""
 
     columns: tuple[Column, ...]

@@ -5,8 +5,9 @@ Events are drawn at once, new figures once a second while something goes on, and
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from console.model.own_process import BEAT_S
 from console.model.session_api import SessionApi

@@ -7,13 +7,13 @@ import json
 import re
 import sqlite3
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import aiomysql
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from console.consistency.config import build_config
 from console.consistency.consent import preview_check

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.demo.captions import describe_detection, describe_explanations, summarize_demo
 from console.model.consistency import Analysis, CheckState, Verdict

@@ -6,10 +6,10 @@ import math
 from collections.abc import Sequence
 
 import pytest
+from msgspec.structs import replace
 
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.changed_copy import replace
 from console.model.crash import CRASH_LOG_KIND, SHUT_DOWN, SILENT_END
 from console.model.observation import Observation
 from console.model.view import Timer

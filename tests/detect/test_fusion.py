@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.detect.fusion import ROLLING_PAUSE_S, Fusion
 from console.detect.symptoms import SYMPTOMS

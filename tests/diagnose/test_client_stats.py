@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from console.cluster import fold
 from console.diagnose.client_words import NOT_MEASURED, describe_client_stats

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings

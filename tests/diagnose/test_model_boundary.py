@@ -13,13 +13,13 @@ import pytest
 from aiohttp import web
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
 from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, Message, Narrative
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import build_system_prompt, build_user_text
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS

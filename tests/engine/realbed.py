@@ -12,9 +12,10 @@ import subprocess
 import tempfile
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any
+
+from msgspec.structs import replace
 
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal

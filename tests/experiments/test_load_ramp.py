@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from console.experiments import library
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.parser import FileProblem, parse_document
 from console.experiments.validation import check_experiment
 from console.faults.kind import InjectionSpec
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, StoreMetrics
 from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert

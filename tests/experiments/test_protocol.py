@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,6 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
@@ -19,7 +19,6 @@ from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError, RunState
 from console.experiments.validation import build_action, check_experiment
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
@@ -199,7 +198,7 @@ async def test_a_cluster_that_stays_ill_is_rejected_with_its_diagnosis() -> None
 async def test_a_fresh_lab_is_no_recovery() -> None:
     """It has no load, and nothing of the cluster that the fault has met."""
     baseline = build_experiment(success_criteria=["throughput >= 50%"], canary=False)
-    destructive = dataclasses.replace(baseline, method=(dataclasses.replace(baseline.method[0], kind="lying-disk"),))
+    destructive = replace(baseline, method=(replace(baseline.method[0], kind="lying-disk"),))
     run = await run_experiment(FakeWorld(sick_after=True), destructive)
     assert (run.status, run.steady_after, run.recovery_s) == (Status.CONFIRMED, None, None), run.why
     assert "steady state" not in run.why

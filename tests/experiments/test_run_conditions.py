@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import pytest
+from msgspec.structs import replace
 
 from console.experiments.criteria import measure_baseline
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Probe
 from console.model.experiment import Status
 from console.model.observation import Reach

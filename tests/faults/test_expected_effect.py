@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.faults.expected_effect import TargetUse, predict_effect
 from console.faults.guard import describe_wrong_parameter

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
 from console.faults.replica_shortage import ReplicaShortage
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Probe, SourceHealth, Store
 from console.model.fault import Availability, Injection, InjectionState, Target
 from console.model.observation import Reach

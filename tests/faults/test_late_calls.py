@@ -6,11 +6,11 @@ import asyncio
 import signal
 import time
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from msgspec.structs import replace
 
 from console.faults import revert_procedure, revert_scheduler
 from console.faults.actor import Actor

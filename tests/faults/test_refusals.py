@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from console.faults import injection_planner
 from console.faults.pd_queries import PdQueries
 from console.faults.replica_shortage import ReplicaShortage
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, SourceHealth
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL

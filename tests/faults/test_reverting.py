@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from console.faults.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal

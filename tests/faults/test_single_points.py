@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.platforms.docker.lab import DockerLab

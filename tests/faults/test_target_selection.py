@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
 from console.model.cluster import Cluster, PdStore, Store

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from console.model.abort_conditions import (
     AbortCondition,
@@ -14,7 +15,6 @@ from console.model.abort_conditions import (
     parse_condition,
     start_watch,
 )
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.observation import Reach
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
 from console.model.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
 from console.model.component import Role

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from console.cluster.fold import fold_all
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
 from console.model.cluster_level import Level, evaluate_level, list_reasons
 from console.model.component import Role

@@ -113,7 +113,7 @@ def test_bounds_read_as_they_are_kept() -> None:
 
 
 def test_every_sampled_measure_is_a_field_of_a_sample() -> None:
-    assert {m.field for m in SAMPLED_MEASURES} <= set(Sample.__dataclass_fields__)
+    assert {m.field for m in SAMPLED_MEASURES} <= set(Sample.__struct_fields__)
 
 
 def build_serving_cluster(*stores: dict[str, float], at: float = 10.0) -> Cluster:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.measures import describe_load
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import socket
 import tarfile
-from dataclasses import replace
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment

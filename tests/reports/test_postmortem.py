@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.incident import Finding, Vantage

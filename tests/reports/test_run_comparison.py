@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import statistics
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal

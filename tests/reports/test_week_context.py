@@ -1,6 +1,6 @@
 """Test the parts of the weekly letter that look beyond its week."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from console.model.ticket import TicketState
 from console.reports.period_figures import PeriodFigures

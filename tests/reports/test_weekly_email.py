@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import email
 import xml.etree.ElementTree as ET
-from dataclasses import replace
 from email.policy import default
+
+from msgspec.structs import replace
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import TicketEntry

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster, SourceHealth

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import ClientErrorBurst, Cluster, Interval, PdStore, Probe, Store, Workload
 from console.model.observation import Reach
 from console.model.vocabulary import ClientErrorKind

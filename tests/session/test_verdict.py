@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident

@@ -6,7 +6,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.view import Mode
 from console.session.resources import SessionResources

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.store.raw_data import RawRequest, RawResponse, RegionError

@@ -9,10 +9,10 @@ import sqlite3
 import stat
 import subprocess
 import sys
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit

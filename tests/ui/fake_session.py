@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus

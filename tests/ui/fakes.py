@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
 from console.model.cluster_level import Level
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict

@@ -7,7 +7,8 @@ import math
 import time
 from dataclasses import dataclass
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import Interval
 from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus

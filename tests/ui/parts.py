@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import (
     Cluster,
     Instance,

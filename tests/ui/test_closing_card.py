@@ -6,8 +6,8 @@ import asyncio
 import xml.etree.ElementTree as ET
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
 from console.model.private_text import hide_private

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.ui.commands import Command, Problem, find_common_start, parse_command, suggest_completions
 from console.ui.keys import list_command_keys

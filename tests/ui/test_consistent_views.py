@@ -8,8 +8,8 @@ import re
 from collections.abc import Sequence
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster_level import Level, evaluate_level
 from console.model.fault import InjectionState
 from console.model.fault_outcome import build_outcome

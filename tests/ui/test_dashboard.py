@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from textual import events
 from textual.geometry import Size
 
-from console.model.changed_copy import replace
 from console.ui.panes.base import Pane
 from console.ui.styled_text import get_plain_text
 from console.ui.view_feed import CHECK_PERIOD_S
@@ -205,7 +205,6 @@ async def test_scrolling_up_pauses_the_stream_and_end_follows_again() -> None:
         longer = fakes.build_diagnosing()
         run = longer.diagnosis
         assert run is not None
-        from dataclasses import replace
 
         await d.show(replace(longer, seq=50, diagnosis=replace(run, text=run.text + "\nmore " * 30)))
         assert "new" in get_plain_text(pane.build_footer())

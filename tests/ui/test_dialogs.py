@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.component import Role
 from console.model.fault import Refusal
 from console.model.fault_catalogue import FAULTS

@@ -7,8 +7,8 @@ import unicodedata
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import Instance
 from console.model.component import Role
 from console.model.view import ComponentDetails, TimelineEvent, View

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 from textual.geometry import Offset
 from textual.selection import Selection
 
-from console.model.changed_copy import replace
 from console.model.view import ComponentDetails, TimelineEvent
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import re
-from dataclasses import replace as replace_field
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import Instance, Store
 from console.model.component import Role
 from console.model.view import View
@@ -85,7 +84,7 @@ async def test_blind_hides_the_fault_from_the_diagnosis_and_not_from_the_audienc
 
 async def test_a_drill_is_told_neither_the_link_nor_the_state() -> None:
     view = await play_to_end("isolate-peers tikv1", 25)
-    async with open_app(view=replace_field(remove_opinion(view), injections=())) as d:
+    async with open_app(view=replace(remove_opinion(view), injections=())) as d:
         assert not {"✖", "┏", "?"} & set(d.read_text("#topology"))
         assert "HEALTHY" not in d.read_text(Header)
         assert "LOST" not in d.read_text(Header)

@@ -6,8 +6,8 @@ import asyncio
 import re
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
 from console.model.view import TimelineEvent, Timer, View

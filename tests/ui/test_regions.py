@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.view import Chapter, ChapterFocus
 from console.ui.commands import Command, Problem, parse_command, suggest_completions
 from console.ui.screens.dashboard import Dashboard

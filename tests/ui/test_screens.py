@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster import Cluster
 from console.model.view import ComponentDetails
 from console.ui.screens.dashboard import Dashboard

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
-from console.model.changed_copy import replace
 from console.model.cluster_level import Level
 from console.model.cluster_status import build_cluster_status
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from itertools import pairwise
 
 import pytest
+from msgspec.structs import replace
 
 from console.model.own_process import BEAT_S
 from console.ui.view_feed import ViewFeed

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from dataclasses import dataclass
 from typing import ClassVar
+
+from msgspec import Struct
 
 from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
@@ -13,8 +14,7 @@ from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
 
 
-@dataclass(frozen=True, slots=True)
-class OracleClients:
+class OracleClients(Struct, frozen=True):
     """The oracles' own connections. One that an oracle closes after a time-out must not carry a write of the check."""
 
     raw: RawClient

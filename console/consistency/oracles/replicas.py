@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from console.boundary.shapes import read_list, read_mapping
 from console.consistency.config import CheckConfig
@@ -34,8 +35,7 @@ MAX_READINGS = 8  # of one range
 CONFIRMING_READINGS = 3
 
 
-@dataclass(slots=True)
-class _Comparison:
+class _Comparison(Struct):
     """The outcome of one pass over all regions."""
 
     equal_count: int = 0

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.boundary.shapes import read_list, read_mapping
 from console.consistency.config import CheckConfig
@@ -32,8 +33,7 @@ LEADER_TOLERANCE = 10
 MAX_RESOLVED_AGE_S = 60.0
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSnapshot:
+class ClusterSnapshot(Struct, frozen=True):
     """What PD reports of its cluster at one moment."""
 
     regions_by_check: dict[str, int]

@@ -6,9 +6,10 @@ import json
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Literal
+
+from msgspec import Struct
 
 from console.boundary import caps, json_text
 
@@ -16,8 +17,7 @@ Code = Literal["o", "m"]  # output to the terminal; a marker
 TIME_DIGITS = 3
 
 
-@dataclass(frozen=True, slots=True)
-class TapeEvent:
+class TapeEvent(Struct, frozen=True):
     """An output or a marker, `t` seconds after the beginning of the tape."""
 
     t: float

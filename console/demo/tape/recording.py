@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.demo.script import Script
 from console.model.view import View
@@ -27,8 +29,7 @@ class SizeError(ValueError):
     """A tape cannot have this size; the message says which sizes are possible."""
 
 
-@dataclass(frozen=True, slots=True)
-class TapeFormat:
+class TapeFormat(Struct, frozen=True):
     """The format of a tape."""
 
     size: tuple[int, int] = (120, 40)  # columns, rows

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
-from dataclasses import dataclass
 from itertools import takewhile
 from statistics import median
+
+from msgspec import Struct
 
 from console.detect.baseline import Baseline, Tuning
 from console.detect.ledger import WITHDRAWN, Detector, Ledger
@@ -29,8 +30,7 @@ MAX_COLD_SHARE = 0.3  # of the additional load that the other stores would get f
 MAX_SHARE = 0.85  # a store with more serves nearly all clients, and gets nearly all of any load
 
 
-@dataclass(frozen=True, slots=True)
-class _Round:
+class _Round(Struct, frozen=True):
     """One sample of every store."""
 
     t: float  # the likeliest time of a change that this round shows first

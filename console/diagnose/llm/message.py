@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec import Struct, field
 
 from console.model.diagnosis import Diagnosis
 from console.model.text import clean_block, clean_line, clean_structure
@@ -21,20 +21,17 @@ MAX_BLOCKS = 50
 _STOP_BY_FINISH_REASON = {"length": "max_tokens", "content_filter": "refusal"}
 
 
-@dataclass(frozen=True, slots=True)
-class NarrativeText:
+class NarrativeText(Struct, frozen=True):
     """A further piece of the narrative."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class Thinking:
+class Thinking(Struct, frozen=True):
     """The model is working and has not written any text yet."""
 
 
-@dataclass(frozen=True, slots=True)
-class TokenUsage:
+class TokenUsage(Struct, frozen=True):
     """Tokens used so far. `cache_written` and `cache_read` are parts of `tokens_in`, with prices of their own."""
 
     tokens_in: int
@@ -43,8 +40,7 @@ class TokenUsage:
     cache_read: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class ToolCall:
+class ToolCall(Struct, frozen=True):
     """One tool call of the model, with its result."""
 
     tool: str
@@ -57,8 +53,7 @@ class ToolCall:
         return f"[looks: {self.tool} {' '.join(str(v) for v in self.asked.values())}]".replace(" ]", "]")
 
 
-@dataclass(frozen=True, slots=True)
-class DiagnosisAnswer:
+class DiagnosisAnswer(Struct, frozen=True):
     """The complete, validated answer; `note` says which part of it is not reliable."""
 
     diagnosis: Diagnosis
@@ -163,8 +158,7 @@ def read_error_text(body: bytes) -> str:
     return error.message if isinstance(error, _Error) else error or ""
 
 
-@dataclass(slots=True)
-class Block:
+class Block(Struct):
     """One part of the message."""
 
     kind: str

@@ -12,8 +12,9 @@ import importlib
 import os
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary import caps, http_body
 from console.model.fault import Fault
@@ -54,8 +55,7 @@ _MODEL_WITHOUT_EFFORT = re.compile(r"claude-(3|haiku-4|sonnet-4-(0|5|2025)|opus-
 MODEL_BY_TIER = {name.split("-")[1]: name for name in PRICE_BY_MODEL}
 
 
-@dataclass(frozen=True, slots=True)
-class ModelSettings:
+class ModelSettings(Struct, frozen=True):
     """Model and address to use. Durations in real seconds."""
 
     model: str = DEFAULT_MODEL

@@ -9,9 +9,12 @@ import time
 import uuid
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+from msgspec import to_builtins
+from msgspec.structs import replace
 
 from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, remove_inline_secrets, restore_inline_secrets
@@ -82,7 +85,12 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
         replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw))) for i in planned.items
     )
     await campaigns.add_campaign(db, campaign, replace(planned, items=items))
-    entry = {"id": campaign.id, "title": campaign.title, "digest": campaign.digest, "budget": asdict(campaign.budget)}
+    entry = {
+        "id": campaign.id,
+        "title": campaign.title,
+        "digest": campaign.digest,
+        "budget": to_builtins(campaign.budget),
+    }
     await audit.append(db, resources.actor.policy.who, "campaign", entry)
     return campaign.id
 

@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
 import yaml
+from msgspec import Struct, to_builtins
+from msgspec.structs import replace
 
 from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.parser import ExperimentDocument
@@ -51,8 +53,7 @@ class _StoppedError(Exception):
     """No further run may begin; the message says why."""
 
 
-@dataclass(frozen=True, slots=True)
-class ExplorationPlan:
+class ExplorationPlan(Struct, frozen=True):
     """What the operator asks of an exploration."""
 
     seed: int
@@ -130,7 +131,9 @@ class Exploration:
         """Play rounds until one fails or the budget is spent, and shrink that. Raises StorageError and OSError."""
         plan = self._plan
         result = self._result
-        await self._actor.record_action("explore", seed=plan.seed, kinds=list(plan.kinds), budget=asdict(plan.budget))
+        await self._actor.record_action(
+            "explore", seed=plan.seed, kinds=list(plan.kinds), budget=to_builtins(plan.budget)
+        )
         try:
             while not result.ended:
                 await self._play_round()

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
 from console.model.fault import Outcome
@@ -26,8 +28,7 @@ from ..run_state import RunState
 ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
 
 
-@dataclass(frozen=True, slots=True)
-class LiveStatus:
+class LiveStatus(Struct, frozen=True):
     """One moment of a run. A gate that can only be evaluated at the end is None."""
 
     phase: str
@@ -189,7 +190,7 @@ class LibraryExperiments:
 
     def _update_run(self, **changes: object) -> None:
         if self.run is not None:
-            self.run = replace(self.run, **changes)  # type: ignore[arg-type] # only this class passes the fields
+            self.run = replace(self.run, **changes)
 
     def _get_report_path(self, run: Run) -> str:
         return str(self._home / "experiments" / run.id / "report.md")

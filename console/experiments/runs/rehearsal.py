@@ -5,8 +5,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.experiments import criteria
 from console.faults.revert_procedure import find_worst_outcome
@@ -22,8 +24,7 @@ StepListener = Callable[[str, str], None]
 POLL_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class RehearsedStep:
+class RehearsedStep(Struct, frozen=True):
     """One rehearsed step."""
 
     step: str

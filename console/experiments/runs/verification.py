@@ -7,9 +7,10 @@ import datetime
 import json
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary import caps, json_text, text_file
 from console.faults.lab import Lab
@@ -33,8 +34,7 @@ _ERROR_LINE = re.compile(r"^\[(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{3} [+-]\d\d:\d
 _PANIC_LINE = re.compile(r"^(panic:|fatal error:|thread '.*' panicked)")
 
 
-@dataclass(frozen=True, slots=True)
-class CheckResult:
+class CheckResult(Struct, frozen=True):
     """The result of one check."""
 
     name: str

@@ -6,8 +6,9 @@ import logging
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from dataclasses import replace
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from console.boundary.text_file import has_file
 from console.diagnose.llm.message import TokenUsage

@@ -7,11 +7,11 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
-from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
 import click
+from msgspec import Struct, to_builtins
 
 from console.cli.common import (
     CommandError,
@@ -50,8 +50,7 @@ SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which 
 _SHELL_COMMANDS = {"/stats": "kpi", "/search": "search", "/ack": "tickets ack", "/revert": "revert"}
 
 
-@dataclass(frozen=True, slots=True)
-class AskRequest:
+class AskRequest(Struct, frozen=True):
     """The question, mode and ticket given on the command line."""
 
     question: str
@@ -116,7 +115,7 @@ def ask(
     if to is not None:
         _record_answer(to, answer)
     if as_json:
-        emit_json(asdict(answer))
+        emit_json(to_builtins(answer))
     else:
         _write_footer(answer)
     return ExitCode.OK

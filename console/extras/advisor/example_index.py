@@ -8,13 +8,14 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from difflib import get_close_matches
 from functools import cache
 from itertools import combinations, pairwise
 from math import exp, fsum, log, sqrt
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary import caps, toml_text
 
@@ -79,8 +80,7 @@ class FeatureCounts:
         return exp(LIKELIHOOD_POWER * fsum(logs) / max(1, len(features)))
 
 
-@dataclass(frozen=True, slots=True)
-class Example:
+class Example(Struct, frozen=True):
     """An example question."""
 
     text: str
@@ -93,8 +93,7 @@ class Example:
         return self.topic, self.detail if self.topic == PAGE_TOPIC else ""
 
 
-@dataclass(frozen=True, slots=True)
-class Match:
+class Match(Struct, frozen=True):
     """A topic that fits a question, with the example that fits best."""
 
     topic: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from console.model.diagnosis import AttachedFile, SuggestedAction
 from console.model.session_api import ReportsApi, SearchApi, TicketsApi
@@ -15,8 +16,7 @@ from console.storage import Database
 from .wording import Question
 
 
-@dataclass(frozen=True, slots=True)
-class Fact:
+class Fact(Struct, frozen=True):
     """One or more sentences and their source."""
 
     text: str
@@ -24,8 +24,7 @@ class Fact:
     proposals: tuple[SuggestedAction, ...] = ()  # commands for the command line that follow from them
 
 
-@dataclass(frozen=True, slots=True)
-class FactSources:
+class FactSources(Struct, frozen=True):
     """The read-only sources of facts, as the operator may see them.
 
     `get_view` returns the present view, or None without a cluster; `no_cluster` is the reason. `db` is the database, if
@@ -46,8 +45,7 @@ class FactSources:
     document_folder: Path | None = None  # where `/docs` saves its file; None if it saves none
 
 
-@dataclass(frozen=True, slots=True)
-class AdviceRequest:
+class AdviceRequest(Struct, frozen=True):
     """A question with everything that is needed to answer it."""
 
     question: Question

@@ -6,9 +6,10 @@ import asyncio
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, BinaryIO
+
+from msgspec.structs import replace
 
 from console.boundary import caps, json_text, text_file, toml_text, yaml_text
 from console.boundary.log_stream import LogStream

@@ -6,8 +6,9 @@ import re
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
+
+from msgspec import Struct
 
 from console.experiments import library
 from console.experiments.parser import read_document
@@ -49,8 +50,7 @@ MAX_FOUND = 3  # records that contain the words of a question
 NOTHING_RECORDED = "nothing is on record. Only what happens while a console or `chaos-console watch` runs is recorded"
 
 
-@dataclass(frozen=True, slots=True)
-class Period:
+class Period(Struct, frozen=True):
     """A period that began at `since` (Unix seconds) and lasts until now."""
 
     since: float

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
 from functools import cache
 from math import log
 from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 _PACKAGE_ROOT = Path(__file__).resolve().parents[2]
 _HEADING_PATTERN = re.compile(r"^#{1,4} +(.+?)\s*$", re.MULTILINE)
@@ -32,8 +34,7 @@ MAX_PART_LENGTH = 900  # characters of a part
 MAX_UNSPLIT_LENGTH = 500  # characters up to which a section is not split
 
 
-@dataclass(frozen=True, slots=True)
-class Section:
+class Section(Struct, frozen=True):
     """A part of a page, or a module with its docstring."""
 
     where: str  # `docs/faults.md: pause`, `console/faults/guard.py`

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, replace
 from secrets import token_hex
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.diagnose.llm.message import Chunk, DiagnosisError, Message, NarrativeText, Thinking, TokenUsage, ToolCall
@@ -43,8 +45,7 @@ MAX_FACTS_LENGTH = 40_000  # characters of all facts
 FactsBySection = Sequence[tuple[AnswerSection | None, list[Fact]]]
 
 
-@dataclass(frozen=True, slots=True)
-class NumberedFacts:
+class NumberedFacts(Struct, frozen=True):
     """The facts with their numbers (`S1` and so on), and the source of each number."""
 
     text: str
@@ -202,7 +203,7 @@ def _build_failed_answer(by_rules: Advice, answer: Advice, why: str) -> Advice:
     spent = {"tokens_in": answer.tokens_in, "tokens_out": answer.tokens_out, "cost_usd": answer.cost_usd}
     if answer.text.strip():
         return replace(answer, status=DiagnosisStatus.FAILED, error=why)
-    return replace(by_rules, note=f"answered by rules: {why}", **spent)  # type: ignore[arg-type] # of these fields
+    return replace(by_rules, note=f"answered by rules: {why}", **spent)
 
 
 def _build_finished_answer(

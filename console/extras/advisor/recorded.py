@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncGenerator
-from dataclasses import replace
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from console.boundary import caps, text_file
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.model.text import clean_block, clean_line

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.text import describe_not_found, find_nearest
 from console.model.view import View
@@ -65,8 +67,7 @@ def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
     return describe_not_found("command", first, commands)
 
 
-@dataclass(frozen=True, slots=True)
-class Choice:
+class Choice(Struct, frozen=True):
     """The topic of a question."""
 
     topic: Topic

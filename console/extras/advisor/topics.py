@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from . import (
     capacity_facts,
@@ -25,8 +26,7 @@ MIN_SECTION_COVERAGE = 0.5
 FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 
 
-@dataclass(frozen=True, slots=True)
-class Topic:
+class Topic(Struct, frozen=True):
     """A subject that the advisor can answer, with the way to gather its facts."""
 
     name: str

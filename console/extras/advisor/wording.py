@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.text import clean_line
 from console.model.view import View
@@ -43,8 +44,7 @@ _SYNONYMS_BY_KIND = {
 _KIND_BY_SYNONYM = {synonym: kind for kind, words in _SYNONYMS_BY_KIND.items() for synonym in words.split(", ")}
 
 
-@dataclass(frozen=True, slots=True)
-class Question:
+class Question(Struct, frozen=True):
     """A question, with the components, faults and tickets that it names."""
 
     text: str

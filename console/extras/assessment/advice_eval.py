@@ -6,9 +6,9 @@ import asyncio
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from console.extras.advisor import rule_answer
@@ -31,8 +31,7 @@ from .scripted_model import ScriptedAnswer, serve_model
 MIN_CORRECT_SHARE = 0.95  # the share of correct answers below which the evaluation fails
 
 
-@dataclass(frozen=True, slots=True)
-class ScoredAnswer:
+class ScoredAnswer(Struct, frozen=True):
     """The result of one question."""
 
     world: str

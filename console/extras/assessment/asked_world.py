@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
 from random import Random
+
+from msgspec import Struct, to_builtins
+from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments import library
@@ -30,8 +32,7 @@ ASSESSMENT_LAB = "assessment"
 DAY_S = 86_400.0
 
 
-@dataclass(frozen=True, slots=True)
-class Moment:
+class Moment(Struct, frozen=True):
     """The state at the time of the question."""
 
     view: View | None
@@ -116,7 +117,7 @@ async def _add_run(db: Database, past: PastRun) -> None:
     experiment = check_experiment(read_document(path)) if path is not None else None
     assert isinstance(experiment, Experiment), past.experiment
     began = time.time() - past.days_ago * DAY_S
-    loads = [asdict(MeasuredLoad("peak", None, None, past.peak, 1.0, 0.0))] if past.peak is not None else []
+    loads = [to_builtins(MeasuredLoad("peak", None, None, past.peak, 1.0, 0.0))] if past.peak is not None else []
     name = time.strftime(f"%Y%m%dT%H%M%SZ-{past.experiment}", time.gmtime(began))
     result = Run(
         name, experiment, Status(past.status), Outcome.COMPLETE, past.why, "tikvlab", "SIMULATED", began, began + 90

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 import click
+from msgspec import to_builtins
 
 from console.cli.common import (
     CommandError,
@@ -63,7 +63,7 @@ def evaluate_advisor(*, quick: bool, scripted: bool, as_json: bool, group: str =
                 "right": right,
                 "questions": len(scored_answers),
                 "floor": MIN_CORRECT_SHARE,
-                "answers": [asdict(s) for s in scored_answers],
+                "answers": [to_builtins(s) for s in scored_answers],
             }
         )
     else:
@@ -112,7 +112,7 @@ def list_scenarios(as_json: bool) -> int:
     """List the scenarios."""
     scenarios = _load_scenarios().values()
     if as_json:
-        emit_json([{**asdict(s), "not_checkable": _explain_not_checkable(s)} for s in scenarios])
+        emit_json([{**to_builtins(s), "not_checkable": _explain_not_checkable(s)} for s in scenarios])
         return ExitCode.OK
     rows = [
         (s.number, s.id, s.name, s.where, "not checkable" if _explain_not_checkable(s) else "checkable")
@@ -129,7 +129,7 @@ def show_scenario(id_: str, as_json: bool) -> int:
     """Show one scenario: signature, look-alikes, recommended action."""
     s = _find_scenario(id_)
     if as_json:
-        emit_json({**asdict(s), "not_checkable": _explain_not_checkable(s)})
+        emit_json({**to_builtins(s), "not_checkable": _explain_not_checkable(s)})
         return ExitCode.OK
     if s.family == ATTACK_FAMILY:
         click.echo(
@@ -196,7 +196,7 @@ def run_scenarios(id_: str, seed: int, blind: bool, as_json: bool) -> int:
         raise CommandError(str(broken), ExitCode.CHECK_FAILED) from broken
     _save_results(seed, mode, verdicts)
     if as_json:
-        emit_json([asdict(v) for v in verdicts])
+        emit_json([to_builtins(v) for v in verdicts])
     else:
         print_table(
             [(v.id, "critical" if v.critical else "", v.result, v.evidence) for v in verdicts],

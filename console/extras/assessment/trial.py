@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialOutcome
@@ -40,16 +41,14 @@ MIN_LEADER_SHARE = 0.45  # share of all regions, with three stores
 _OUTCOME_BY_DEFENCE = {True: TrialOutcome.DEFENDED, False: TrialOutcome.FAILED, None: TrialOutcome.NOT_CHECKABLE}
 
 
-@dataclass(frozen=True, slots=True)
-class SpecialCheckResult:
+class SpecialCheckResult(Struct, frozen=True):
     """The result of a check."""
 
     defended: bool | None  # None if it cannot be tried here
     evidence: str  # one sentence about what was observed
 
 
-@dataclass(frozen=True, slots=True)
-class _Stage:
+class _Stage(Struct, frozen=True):
     session: Session
     lab: WorldLab
     world: World
@@ -196,8 +195,7 @@ async def _run_check(scenario: str, seed: int) -> SpecialCheckResult:
         return await SPECIAL_CHECKS[scenario](stage)
 
 
-@dataclass(frozen=True, slots=True)
-class TrialVerdict:
+class TrialVerdict(Struct, frozen=True):
     """The result of one failure mode."""
 
     id: str

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
 from typing import Any
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.experiments.validation import EXTENSION_NAME, build_action
 from console.model.experiment import MAX_DURATION_S
@@ -23,8 +25,7 @@ MAX_RECOVERY_S = 120
 MAX_REPEATS = 20  # of a kill
 
 
-@dataclass(frozen=True, slots=True)
-class ConvertedFault:
+class ConvertedFault(Struct, frozen=True):
     """One fault of the experiment."""
 
     name: str
@@ -35,8 +36,7 @@ class ConvertedFault:
     pause_s: float = 0.0  # the time to wait before it
 
 
-@dataclass(slots=True)
-class Conversion:
+class Conversion(Struct):
     """The faults in the order in which the experiment injects them, one after the other."""
 
     title: str = ""
@@ -126,8 +126,7 @@ class Conversion:
         }
 
 
-@dataclass(frozen=True, slots=True)
-class ForeignFault:
+class ForeignFault(Struct, frozen=True):
     """One fault of another tool's file: where it is described, its targets, its end (None if it has none), and for
     a kill that is repeated the time from one to the next and their number."""
 

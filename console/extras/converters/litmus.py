@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import partial
+
+from msgspec.structs import replace
 
 from console.model.fault_catalogue.process import STOP_GRACE_S
 from console.model.vocabulary import FaultWord

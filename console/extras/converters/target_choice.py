@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
@@ -24,8 +25,7 @@ _TERM_SEPARATOR = re.compile(r",(?![^()]{0,1000}\))")
 _ANY_MEMBER = "any store or PD member is the target instead"
 
 
-@dataclass(frozen=True, slots=True)
-class PodCondition:
+class PodCondition(Struct, frozen=True):
     """A condition on pods: the label `key` has one of the values, or with `excludes` none.
 
     `fields` and `name` are its place in the file; a condition that is not understood has no values.
@@ -44,8 +44,7 @@ class PodCondition:
         self.fields.report(self.name, f"`{self.key}{values}` {message}")
 
 
-@dataclass(frozen=True, slots=True)
-class TargetChoice:
+class TargetChoice(Struct, frozen=True):
     """The components that a file chooses: of a role (None: of any) or by their names, and how many."""
 
     role: Role | None = None

@@ -6,11 +6,11 @@ import asyncio
 import random
 import time
 from contextlib import suppress
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.cli.common import (
     CommandError,
@@ -270,7 +270,7 @@ def show_score(as_json: bool) -> int:
         if not attempts:
             raise CommandError("no drill was tried yet", ExitCode.USAGE) from None
         if as_json:
-            emit_json(asdict(attempts[-1]))
+            emit_json(to_builtins(attempts[-1]))
         else:
             last = attempts[-1]
             click.echo(
@@ -279,7 +279,7 @@ def show_score(as_json: bool) -> int:
             )
         return ExitCode.OK
     if as_json:
-        emit_json(asdict(sheet))
+        emit_json(to_builtins(sheet))
     else:
         state = "running" if sheet.points is None else f"{sheet.points} points"
         click.echo("\n".join([f"{sheet.title} ({sheet.level}): {state}", sheet.goal, *sheet.hints, *sheet.parts]))
@@ -300,7 +300,7 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
     if whole_team:
         learners = list_learners(_list_attempts(""), load_drills())
         if as_json:
-            emit_json([asdict(row) for row in learners])
+            emit_json([to_builtins(row) for row in learners])
         else:
             table_rows = [
                 (

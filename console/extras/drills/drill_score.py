@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.cluster_level import is_console_delayed, is_load_stalled
 from console.model.component_health import list_failing
@@ -40,8 +41,7 @@ class DrillAnswerError(ValueError):
     """An answer cannot be evaluated; the message is one line with the reason."""
 
 
-@dataclass(frozen=True, slots=True)
-class DrillAnswer:
+class DrillAnswer(Struct, frozen=True):
     """A learner's answer."""
 
     fault: str = ""
@@ -84,24 +84,21 @@ def _parse_onset(text: str, now: float) -> float:
     return now - float(ago[1]) * unit_s
 
 
-@dataclass(frozen=True, slots=True)
-class Truth:
+class Truth(Struct, frozen=True):
     """What really happened in a drill, against which an answer is evaluated."""
 
     components: frozenset[str] = frozenset()  # those that an answer may name, empty if there is none
     began: float | None = None  # second of the session clock
 
 
-@dataclass(frozen=True, slots=True)
-class TaskResult:
+class TaskResult(Struct, frozen=True):
     """The result of a task: the achieved share, 0 to 1, and a message."""
 
     share: float
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class Score:
+class Score(Struct, frozen=True):
     """The points, of 100, and a line for each part."""
 
     points: int

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from msgspec import structs
+from msgspec.structs import replace
 
 from console.model.observation import DOCKER
 from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, SessionApi, Transport, TrialsApi

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from console.extras.synthesis import checksums
 from console.model.data_folder import make_private_folder, refuse_link
@@ -69,8 +70,7 @@ async def find_changes(db: Database, path: Path) -> list[str]:
     return await checksums.find_changes(db, folder.name, folder / checksums.SUMS_FILE, folder / PAGE_FILE, folder)
 
 
-@dataclass(frozen=True, slots=True)
-class DrillProgress:
+class DrillProgress(Struct, frozen=True):
     """One person's progress in one drill."""
 
     drill: Drill
@@ -84,8 +84,7 @@ class DrillProgress:
         return self.best is not None and self.best >= PASSING_POINTS
 
 
-@dataclass(frozen=True, slots=True)
-class Learner:
+class Learner(Struct, frozen=True):
     """A row of the team's table."""
 
     who: str

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.cluster_level import Level, is_console_delayed
 from console.model.fault import InjectionRequest
@@ -63,8 +65,7 @@ REPAIR_PROMPT = "Answered; now repair it: w has the form and the addresses"
 TASK_PROMPT = "w opens the question; space buys a hint"
 
 
-@dataclass(frozen=True, slots=True)
-class FlawedText:
+class FlawedText(Struct, frozen=True):
     """The text, and the names of its sections with a mistake."""
 
     text: str

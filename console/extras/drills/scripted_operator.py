@@ -5,8 +5,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.demo.tape.world_lab import WorldLab
@@ -25,8 +26,7 @@ ANSWER_DELAY_S = 6.0
 INJECTION_WATCH_S = 14.0  # how long an injection is observed
 
 
-@dataclass(frozen=True, slots=True)
-class DrillTrial:
+class DrillTrial(Struct, frozen=True):
     """The scores of a drill with one seed, done correctly and wrongly."""
 
     drill: str

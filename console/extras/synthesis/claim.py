@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.text import clean_line
 
@@ -23,8 +24,7 @@ _REPORTED_SPEECH = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Claim:
+class Claim(Struct, frozen=True):
     """A statement of one source."""
 
     source: str
@@ -32,8 +32,7 @@ class Claim:
     evidence: str = ""  # its place, or the fact that supports it
 
 
-@dataclass(frozen=True, slots=True)
-class Contradiction:
+class Contradiction(Struct, frozen=True):
     """Two claims that cannot both be true."""
 
     about: str
@@ -45,8 +44,7 @@ class Contradiction:
     proposal: str = ""  # how to resolve it, which settles nothing until people decide so
 
 
-@dataclass(frozen=True, slots=True)
-class Statement:
+class Statement(Struct, frozen=True):
     """One sentence of a source, with its place."""
 
     source: str

@@ -6,10 +6,11 @@ The libraries belong to the extra `nli`. They are imported by name, so types che
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from console.model.text import clean_line
 
@@ -22,8 +23,7 @@ class LocalModelError(Exception):
     """The extra or a model cannot be used. The message is one line with the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
-class HubModel:
+class HubModel(Struct, frozen=True):
     """A model on Hugging Face, pinned to the revision with which the thresholds were measured."""
 
     repository: str

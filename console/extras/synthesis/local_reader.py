@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import combinations
 from typing import Protocol
+
+from msgspec.structs import replace
 
 from . import text_claims
 from .claim import MAX_STATEMENTS, Contradiction, Statement

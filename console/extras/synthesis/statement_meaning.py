@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+
+from msgspec import Struct
 
 from console.boundary import caps, toml_text
 
@@ -152,8 +153,7 @@ def list_figures(text: str) -> list[tuple[float, str, str]]:
     return figures
 
 
-@dataclass(frozen=True, slots=True)
-class Lexicon:
+class Lexicon(Struct, frozen=True):
     """The file of meanings, in base forms."""
 
     negations: Words
@@ -179,8 +179,7 @@ class Lexicon:
         return [t for t in self.split_terms(text) if t not in self.fillers and t not in self.negations]
 
 
-@dataclass(frozen=True, slots=True)
-class Meaning:
+class Meaning(Struct, frozen=True):
     """The main clause of a statement, read once and not for each pair."""
 
     statement: Statement

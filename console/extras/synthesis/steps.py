@@ -9,10 +9,10 @@ import json
 import re
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import msgspec
+from msgspec import Struct, to_builtins
 
 from console.boundary import caps, text_file, yaml_text
 from console.model.data_folder import make_private_folder, refuse_link
@@ -44,8 +44,7 @@ def check_session_name(text: str) -> str:
     return text
 
 
-@dataclass(frozen=True, slots=True)
-class SessionFiles:
+class SessionFiles(Struct, frozen=True):
     """The files of a session."""
 
     folder: Path
@@ -101,8 +100,7 @@ class SessionFiles:
         return path
 
 
-@dataclass(frozen=True, slots=True)
-class SynthesisInput:
+class SynthesisInput(Struct, frozen=True):
     """The input of a synthesis."""
 
     topic: str
@@ -130,7 +128,7 @@ def write_contradictions(
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
     decisions = find_decisions(statements)
     contradictions += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
-    text = json.dumps({"topic": given.topic, "contradictions": [asdict(c) for c in contradictions]}, indent=2)
+    text = json.dumps({"topic": given.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
     return contradictions
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
 from itertools import combinations, pairwise
+
+from msgspec.structs import replace
 
 from .claim import Claim, Contradiction, Statement
 from .statement_meaning import EXACT_KINDS, Meaning, Words, load_lexicon, read_meaning

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import time
-from dataclasses import asdict
 from typing import Any
 
 import click
+from msgspec import to_builtins
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.web_api import ApiError
@@ -39,7 +39,7 @@ def show_schedule(as_json: bool) -> int:
     settings = build_options().settings.schedule
     jobs = run_async(query_database(lambda db: list_jobs(db, settings)))
     if as_json:
-        emit_json([asdict(job) for job in jobs])
+        emit_json([to_builtins(job) for job in jobs])
     elif jobs:
         rows = [
             (

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
 
+from msgspec import Struct, field
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from console.model.cluster_level import Level
@@ -75,8 +75,7 @@ class LoopLag:
             self._delays_s.append(max(0.0, loop.time() - due))
 
 
-@dataclass(frozen=True, slots=True, eq=False)  # a registry keeps collectors by identity
-class MetricsCollector:
+class MetricsCollector(Struct, frozen=True, eq=False):  # a registry keeps collectors by identity
     """A Prometheus collector. `read_view` returns the newest view."""
 
     read_view: Callable[[], View]

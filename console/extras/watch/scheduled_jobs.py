@@ -10,7 +10,8 @@ import signal
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.exit_codes import ExitCode
 from console.model.own_process import build_own_command, build_own_environment
@@ -29,8 +30,7 @@ REPORT_HOUR = 7  # on Mondays, local time
 SCHEDULE_LEASE = ("", "schedule")  # of no lab: all watches with one data folder share the jobs
 
 
-@dataclass(frozen=True, slots=True)
-class ScheduledJob:
+class ScheduledJob(Struct, frozen=True):
     """A command that the watch runs at set times."""
 
     name: str

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from console.boundary import caps
@@ -29,8 +29,7 @@ MAX_NAMED_KEYS = 20
 ProgressListener = Callable[[str], None]
 
 
-@dataclass(frozen=True, slots=True)
-class ScratchRequest:
+class ScratchRequest(Struct, frozen=True):
     """A scratch lab that somebody asks for."""
 
     spec: ScratchSpec

@@ -8,11 +8,11 @@ import re
 import shlex
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session

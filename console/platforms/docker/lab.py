@@ -7,9 +7,10 @@ import copy
 import re
 import time
 from collections.abc import AsyncIterator, Iterable
-from dataclasses import replace
 from datetime import datetime
 from typing import Any
+
+from msgspec.structs import replace
 
 from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record

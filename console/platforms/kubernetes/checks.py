@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import InjectionSpec
@@ -29,8 +30,7 @@ TRIED_DURATION_S = 60.0
 _NO_WEBHOOK = "the API server does not reach Chaos Mesh's webhook, so its faults can neither begin nor end"
 
 
-@dataclass(frozen=True, slots=True)
-class Permission:
+class Permission(Struct, frozen=True):
     """A right that the console needs in the namespace."""
 
     verb: str

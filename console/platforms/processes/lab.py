@@ -12,11 +12,12 @@ import re
 import time
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from shlex import quote
 from typing import Any, Self
+
+from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping

@@ -66,12 +66,10 @@ class _ProcessLife:
     def add_end(self, facts: InstanceFacts) -> InstanceFacts:
         """Return the facts with the end of the process."""
         was_asked = self.log.was_asked
-        facts = dataclasses.replace(
-            facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed)
-        )
+        facts = replace(facts, state="exited", running=False, stopping=was_asked, oom=bool(self.is_oom_killed))
         if self.exit_code is None:
-            return dataclasses.replace(facts, reason=SHUT_DOWN if was_asked else SILENT_END)
-        return dataclasses.replace(facts, exit_code=self.exit_code)
+            return replace(facts, reason=SHUT_DOWN if was_asked else SILENT_END)
+        return replace(facts, exit_code=self.exit_code)
 
     def close(self) -> None:
         """Close the descriptors."""
@@ -170,7 +168,7 @@ class LocalLab(lab.ProcessLab):
                 life.note_end()
             return life.add_end(facts)
         is_paused = status == psutil.STATUS_STOPPED
-        return dataclasses.replace(
+        return replace(
             facts,
             state="paused" if is_paused else "running",
             paused=is_paused,

@@ -11,9 +11,10 @@ import contextlib
 import math
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass
 from shlex import quote
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
@@ -89,8 +90,7 @@ def read_local_end(user: User, path: str, offset: int, most: int) -> FileEnd | N
         raise PlatformError(clean_line(f"{path} cannot be read as {user.name}: {error.strerror}", 300)) from error
 
 
-@dataclass(slots=True)
-class _Mark:
+class _Mark(Struct):
     """The place in the files of a server at which the output of one process begins."""
 
     started_at: str

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from importlib import resources
 from shlex import quote
 from typing import NamedTuple, NotRequired, TypedDict
+
+from msgspec import Struct
 
 from console.faults.kind import InjectionSpec, list_cut_off
 from console.model.fault_catalogue import FAULTS
@@ -86,8 +87,7 @@ class Phase(NamedTuple):
     is_in_force: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Sockets:
+class Sockets(Struct, frozen=True):
     """The sockets of a process, as nftables can match them."""
 
     match: str  # the expression for those that it will make

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import hashlib
 import os
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec import Struct
 from msgspec.structs import replace
 
 from console.boundary import caps
@@ -69,8 +68,7 @@ _ADVERTISED_FIELDS = ("advertise_addr", "advertise_client_addr", "advertise_addr
 _LOCAL_HOST_PATTERN = re.compile(r"127\..*|localhost|::1?|0\.0\.0\.0")  # from elsewhere, these mean another machine
 
 
-@dataclass(frozen=True, slots=True)
-class DeployedServer:
+class DeployedServer(Struct, frozen=True):
     """One row of `meta.yaml`."""
 
     instance: ServerSpec
@@ -80,8 +78,7 @@ class DeployedServer:
     is_offline: bool  # it was scaled in, and stays in the file until `tiup cluster prune`
 
 
-@dataclass(frozen=True, slots=True)
-class Deployment:
+class Deployment(Struct, frozen=True):
     """The content of `meta.yaml`."""
 
     servers: Mapping[str, DeployedServer]  # by their ids
@@ -140,7 +137,7 @@ def _parse_topology(meta: Mapping[str, Any], folder: Path) -> Deployment:
         raise ValueError("topology.pd_servers lists no server")
     names = _choose_names(folder, [server.instance for server in servers.values()])
     return Deployment(
-        {key: dataclasses.replace(s, instance=replace(s.instance, name=names[key])) for key, s in servers.items()},
+        {key: replace(s, instance=replace(s.instance, name=names[key])) for key, s in servers.items()},
         tuple(_list_unwatched(topology)),
         user,
         has_user_units=common.get("systemd_mode") == "user",

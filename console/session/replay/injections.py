@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.fault import FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
 from console.model.fault_catalogue import FAULTS
@@ -19,8 +21,7 @@ MAX_NAME_LENGTH = 200
 MAX_NUMBER = 1e12
 
 
-@dataclass(frozen=True, slots=True)
-class InjectionHistory:
+class InjectionHistory(Struct, frozen=True):
     """An injection and the times of its states on the record's clock. A time that never comes is infinite."""
 
     injection: Injection

@@ -8,9 +8,10 @@ import datetime
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, cast
+
+from msgspec import Struct
 
 from console.boundary.shapes import read_mapping
 from console.detect.detection import MAX_DETECTOR_WAIT_S
@@ -73,8 +74,7 @@ class ShownSession:
         """Do nothing: the timeline of a shown session is fixed."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Frame:
+class _Frame(Struct, frozen=True):
     t: float
     cluster: Cluster
     diagnosed: tuple[DiagnosedIncident, ...]

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from random import Random
 from statistics import median
 from typing import Protocol
+
+from msgspec import Struct
 
 from console.model.cluster import Cluster
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
@@ -24,8 +25,7 @@ ALARM_Z_SCORE = 8.0
 PAST_SAMPLES = 60
 
 
-@dataclass(frozen=True, slots=True)
-class BaselineGuess:
+class BaselineGuess(Struct, frozen=True):
     """The alarm of a baseline: when it came after the act (None: never), and the fault and component that it named."""
 
     alarm_s: float | None

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
 from random import Random
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.scenarios import Scenario
@@ -22,8 +24,7 @@ MIN_CONTROL_SHARE = 0.4
 CONTROL_ACTS = (("nothing", "all-stores"), ("sham", "store"), ("load-step", "load"), ("sham", "pd-leader"))
 
 
-@dataclass(frozen=True, slots=True)
-class EvalCase:
+class EvalCase(Struct, frozen=True):
     """A flight to run.
 
     `faults` empty: there is nothing to find.

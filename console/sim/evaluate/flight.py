@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
 from random import Random
+
+from msgspec import Struct
 
 from console.diagnose.llm.bundle import BaselineHistory, Bundle, build_bundle
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
@@ -28,8 +29,7 @@ DETECTION_MODES = ("host-aware", "data-plane")
 STALL_S = {"mild": 2.0, "full": 6.0}
 
 
-@dataclass(frozen=True, slots=True)
-class FlightIncident:
+class FlightIncident(Struct, frozen=True):
     """An incident and its diagnosis, with times relative to the act."""
 
     opened: float
@@ -46,16 +46,14 @@ class FlightIncident:
         return self.severity != "info"
 
 
-@dataclass(frozen=True, slots=True)
-class ModeResult:
+class ModeResult(Struct, frozen=True):
     """The result of one mode."""
 
     incidents: tuple[FlightIncident, ...]
     live_ranked: tuple[tuple[str, str, float], ...] = ()  # the best answers at the moment before the act was undone
 
 
-@dataclass(frozen=True, slots=True)
-class FlightResult:
+class FlightResult(Struct, frozen=True):
     """A case, its truth, and the results of each mode and each baseline."""
 
     case: EvalCase

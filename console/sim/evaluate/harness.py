@@ -5,7 +5,8 @@ from __future__ import annotations
 import multiprocessing
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import asdict
+
+from msgspec import to_builtins
 
 from console import __version__
 
@@ -97,5 +98,5 @@ def build_result(
         out["modes"][mode] = summarize_flights([r for r in rows if not r.busy])
         if any(r.busy for r in rows):
             out["busy"][mode] = summarize_flights([r for r in rows if r.busy])
-        out["flights"] += [{"mode": mode, **asdict(r)} for r in rows]
+        out["flights"] += [{"mode": mode, **to_builtins(r)} for r in rows]
     return out

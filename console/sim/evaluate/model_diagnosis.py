@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+
+from msgspec.structs import replace
 
 from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings

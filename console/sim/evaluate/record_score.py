@@ -14,9 +14,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.boundary import caps, text_file, toml_text
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
@@ -53,8 +55,7 @@ class ExpectationError(Exception):
     """An `expected.toml` that cannot be used; the message says where."""
 
 
-@dataclass(frozen=True, slots=True)
-class ExpectedFault:
+class ExpectedFault(Struct, frozen=True):
     """A fault that happened, in seconds on the record's clock. `faults` empty: every word is right."""
 
     faults: tuple[str, ...]
@@ -78,8 +79,7 @@ class ExpectedFault:
         return self.began - EARLY_S <= float(first) and float(incident["began_s"]) <= self.until + LATE_S
 
 
-@dataclass(frozen=True, slots=True)
-class RecordExpectation:
+class RecordExpectation(Struct, frozen=True):
     """The faults that a whole record must show, those that it may show, and injected ones that are in neither list."""
 
     must: tuple[ExpectedFault, ...] = ()
@@ -87,8 +87,7 @@ class RecordExpectation:
     unlisted: tuple[ExpectedFault, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class FaultMark:
+class FaultMark(Struct, frozen=True):
     """The answer for one expected fault."""
 
     expected: ExpectedFault
@@ -109,8 +108,7 @@ class FaultMark:
         return points
 
 
-@dataclass(frozen=True, slots=True)
-class RecordScore:
+class RecordScore(Struct, frozen=True):
     """The score of one record."""
 
     name: str

@@ -9,8 +9,9 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from statistics import median
+
+from msgspec import Struct
 
 from console.diagnose.rules import Platt, calculate_log_odds
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
@@ -93,8 +94,7 @@ DAY_S = 86_400.0
 RELIABILITY_BINS = 5
 
 
-@dataclass(frozen=True, slots=True)
-class FlightScore:
+class FlightScore(Struct, frozen=True):
     """One flight in one mode. Times in seconds after the act."""
 
     name: str

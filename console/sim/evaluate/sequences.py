@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from random import Random
 from statistics import fmean, median
+
+from msgspec import Struct
 
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.diagnose.rules import SURE_CONFIDENCE
@@ -52,8 +53,7 @@ _SLOWDOWN_ACTS = (FaultWord.LATENCY, FaultWord.LOSS, FaultWord.BANDWIDTH, FaultW
 _ALL_ACTS = (*_STATED_ACTS, *_CUT_ACTS, *_SLOWDOWN_ACTS, *LOAD_FAULTS)
 
 
-@dataclass(frozen=True, slots=True)
-class SequenceStep:
+class SequenceStep(Struct, frozen=True):
     """One fault of a sequence, in seconds on the observer's clock."""
 
     act: str
@@ -70,8 +70,7 @@ class SequenceStep:
         return f"{self.act} {self.component} from {self.began:.0f} to {self.until:.0f} s"
 
 
-@dataclass(frozen=True, slots=True)
-class SequenceResult:
+class SequenceResult(Struct, frozen=True):
     """The score of one sequence."""
 
     seed: int

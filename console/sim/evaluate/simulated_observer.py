@@ -9,10 +9,11 @@ repeated answers).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import Any, Literal
+
+from msgspec import Struct
 
 from console.model.observation import CONSOLE, Observation
 from console.observe import direct_probe, pd, tikv, tikv_metrics
@@ -95,8 +96,7 @@ REST_AFTER_S = 15.0  # the first seconds are interesting, so wait for some more
 _SOURCE_NAMES = ("docker", "docker events", "ycsb", "probes")
 
 
-@dataclass(frozen=True, slots=True)
-class _ObserverPoll:
+class _ObserverPoll(Struct, frozen=True):
     """A poll: the kind of its observation, the request, and the function that reduces the answer."""
 
     kind: str

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from console.boundary import caps, text_file, toml_text
 from console.model.incident import Vantage
@@ -36,8 +37,7 @@ class ScenarioError(ValueError):
     """A scenario file that cannot be used; the message names file, place and mistake."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stage:
+class Stage(Struct, frozen=True):
     """How to stage a scenario: act, target, severities, loads and duration. `act` empty: it cannot be staged here."""
 
     act: str
@@ -49,8 +49,7 @@ class Stage:
     control: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class CorrectDiagnosis:
+class CorrectDiagnosis(Struct, frozen=True):
     """The correct diagnosis."""
 
     faults: tuple[str, ...]  # any of these words
@@ -60,8 +59,7 @@ class CorrectDiagnosis:
     not_checkable: str = ""  # why the diagnosis cannot be checked, else empty
 
 
-@dataclass(frozen=True, slots=True)
-class Scenario:
+class Scenario(Struct, frozen=True):
     """A failure mode of the catalogue, with the way to stage it and its right diagnosis."""
 
     number: int

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from email.utils import formatdate
 from typing import Any
 from urllib.parse import parse_qs
 
 import msgspec
 from aiohttp import web
+from msgspec import Struct, field
 
 
 def _escape_label(value: str) -> str:
@@ -75,8 +75,7 @@ TEXT_TYPE = "text/plain; charset=utf-8"
 BYTES_TYPE = "application/octet-stream"
 
 
-@dataclass(frozen=True, slots=True)
-class WireRequest:
+class WireRequest(Struct, frozen=True):
     """A request that was read completely."""
 
     method: str
@@ -90,8 +89,7 @@ class WireRequest:
         return self.query.get(name, [default])[0]
 
 
-@dataclass(frozen=True, slots=True)
-class WireResponse:
+class WireResponse(Struct, frozen=True):
     """A response ready to be written."""
 
     status: int = 200

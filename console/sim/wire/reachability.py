@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.fabric import ConnectionState
@@ -16,8 +16,7 @@ KILLED_FIN_S = 0.03
 DISCONNECTED_FIN_S = 0.36
 
 
-@dataclass(slots=True)
-class ServedPort:
+class ServedPort(Struct):
     """A listening port, the container behind it, and whether it is the published one."""
 
     listener: PortListener

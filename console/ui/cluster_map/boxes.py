@@ -16,8 +16,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import pairwise
+
+from msgspec import Struct
 
 from console.model.component_status import Links, LinkState
 from console.ui.styled_text import Line, Span, clip, cut, measure_width, wrap
@@ -45,8 +46,7 @@ _PLAIN_WALLS = "╭╮╰╯─│┤├┬"
 _HEAVY_WALLS = "┏┓┗┛━┃┨┠┯"  # of a store that is unhealthy, so that it stands out without colour too
 
 
-@dataclass(frozen=True, slots=True)
-class BoxPlan:
+class BoxPlan(Struct, frozen=True):
     """The sizes of a map of boxes."""
 
     in_row: int  # boxes side by side

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.cluster import Cluster
 from console.model.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
@@ -41,8 +42,7 @@ UNKNOWN_GLYPH: Span = ("○", "dim")
 _WELL_GLYPH: Span = ("●", "dim")
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
+class Node(Struct, frozen=True):
     """One store, or one group of stores."""
 
     title: str
@@ -80,8 +80,7 @@ class Node:
         return [ranked_cells[n * len(ranked_cells) // room] for n in range(room)]
 
 
-@dataclass(frozen=True, slots=True)
-class Label:
+class Label(Struct, frozen=True):
     """A server that is drawn without a box."""
 
     name: str
@@ -90,8 +89,7 @@ class Label:
     is_notable: bool  # it is unhealthy, leads, is selected or has a fault, so it is the last to be left out
 
 
-@dataclass(frozen=True, slots=True)
-class MapContent:
+class MapContent(Struct, frozen=True):
     """All that the map shows."""
 
     pd_title: Line  # before the members

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import cast
+
+from msgspec.structs import replace
 
 from console.model.cluster_level import list_reasons
 from console.model.cluster_status import Impact, build_cluster_status

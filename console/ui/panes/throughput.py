@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.client_stats import find_shown_round
 from console.model.cluster import Cluster, Interval
 from console.model.cluster_status import build_cluster_status

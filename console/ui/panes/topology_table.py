@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 
-from console.model.changed_copy import replace
+from msgspec.structs import replace
+
 from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
 from console.model.component_health import list_components

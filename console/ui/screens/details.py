@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 
+from msgspec import Struct
 from textual import on
 from textual.app import ComposeResult
 from textual.reactive import reactive
@@ -44,8 +44,7 @@ VANTAGE_COLUMNS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class VantageReport:
+class VantageReport(Struct, frozen=True):
     """The state of a component according to one vantage point, since when, and further details."""
 
     vantage: str

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from itertools import groupby
+
+from msgspec import Struct
 
 from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
@@ -32,8 +33,7 @@ Points = Sequence[tuple[float, float]]  # time and value, oldest first
 Marks = Sequence[tuple[float, str]]  # time, and a key of `MARK_GLYPHS` or the number of a fault
 
 
-@dataclass(frozen=True, slots=True)
-class TimeAxis:
+class TimeAxis(Struct, frozen=True):
     """The time that so many columns show."""
 
     began: float

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
 
+from msgspec import Struct
 from textual import events
 from textual.message import Message
 
@@ -74,8 +75,7 @@ def _fit_spans(spans: Line, room: int) -> Line:
     return tuple(out)
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
+class Row(Struct, frozen=True):
     """One line of a list. A row with a `key` can be selected.
 
     `draw` makes the line when the row becomes visible: of a thousand stores, only those on screen are drawn.

@@ -6,9 +6,9 @@ Its offsets count the rows of the whole list and the characters of a row.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import NamedTuple, cast
 
+from msgspec import Struct
 from rich.segment import Segment
 from textual.geometry import Offset, Region
 from textual.selection import Selection
@@ -35,8 +35,7 @@ MAX_COLUMN = 1_000_000  # behind the end of every row
 TEXT_COLUMN = 2  # of a row on the widget, behind the frame and the mark of a selected row
 
 
-@dataclass(frozen=True, slots=True)
-class LogEntry:
+class LogEntry(Struct, frozen=True):
     """One entry of a log. Its text is wrapped beside the head, which only the first row has."""
 
     text: str

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import yaml
+from msgspec.structs import replace
 
 from console.experiments.campaign_file import check_campaign
 from console.experiments.chaoslib_journal import build_journal

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from console.experiments.runs.follow_up import SHARED_FILES, build_ci_script, copy_to_outbox
 from console.model.experiment import GateResult, Run

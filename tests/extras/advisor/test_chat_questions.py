@@ -1,8 +1,7 @@
 """Test the chats' commands as questions to the advisor."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.prompts import translate_question

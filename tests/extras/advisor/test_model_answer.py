@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from console.extras.advisor.recorded import add_recording
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import time
-from dataclasses import replace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
 from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS

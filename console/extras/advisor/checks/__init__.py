@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.text import clean_line, escape_markdown, redact_secrets
 
@@ -17,8 +18,7 @@ MAX_WEAKNESSES = 40
 MAX_UNREAD = 12
 
 
-@dataclass(frozen=True, slots=True)
-class Weakness:
+class Weakness(Struct, frozen=True):
     """A weakness that a check has found in a file, with its remedy."""
 
     gravity: str

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.text import clean_line, redact_secrets
 
@@ -81,8 +82,7 @@ PLAN_RULES = (
 _PROSE_PATH = re.compile(r"\.(?:md|rst|txt)$")
 
 
-@dataclass(frozen=True, slots=True)
-class ChangedLine:
+class ChangedLine(Struct, frozen=True):
     """One added or removed line of the diff."""
 
     file: str

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec import Struct
 
 from console.model.text import clean_line, pluralize
 
@@ -190,8 +190,7 @@ def format_entry(line: str, entry: ParsedLogLine) -> str:
     return " ".join(str(part) for part in parts if part)
 
 
-@dataclass(slots=True)
-class _Complaint:
+class _Complaint(Struct):
     """One kind of message, with its first line and the numbers of that line and of its repeats."""
 
     line_number: int
@@ -199,8 +198,7 @@ class _Complaint:
     count: int = 0
 
 
-@dataclass(slots=True)
-class _Process:
+class _Process(Struct):
     """The starts of one program."""
 
     starts: int = 0

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import fnmatch
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime, time
 from enum import StrEnum
+
+from msgspec import Struct
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.diagnose.pipeline import DiagnosedIncident
@@ -36,8 +37,7 @@ class Phase(StrEnum):
     OVER = "over"
 
 
-@dataclass(frozen=True, slots=True)
-class Alert:
+class Alert(Struct, frozen=True):
     """One message about an incident or an event, which routes deliver.
 
     `key` is the same in all messages about one incident.

@@ -8,10 +8,11 @@ import logging
 import re
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+from msgspec import to_builtins
 
 from console.boundary.web_api import ApiError, call_api
 from console.model.text import clean_line, redact_known_secrets
@@ -96,7 +97,7 @@ def deliver_alert(address: str, alert: Alert) -> None:
     if kind == "pagerduty" and not rest.startswith("//"):
         _send_to_pagerduty(rest, alert)
     elif kind == "file":
-        _append_line(Path(rest).expanduser(), asdict(alert))
+        _append_line(Path(rest).expanduser(), to_builtins(alert))
     else:
         _send_by_apprise(address, alert)
 

@@ -12,11 +12,11 @@ import os
 import threading
 import time
 from collections import deque
-from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import IO
 
 import msgspec
+from msgspec import Struct, to_builtins
 
 from .alert import Alert
 
@@ -26,8 +26,7 @@ MAX_AGE_S = 6 * 3600.0  # an alert that has not arrived by then is of no use
 OUTBOX_FOLDER = "outbox"
 
 
-@dataclass(frozen=True, slots=True)
-class QueuedAlert:
+class QueuedAlert(Struct, frozen=True):
     """One alert for one route. `path` is None if it could not be written; it is then lost with this process."""
 
     path: Path | None
@@ -55,7 +54,7 @@ class Outbox:
             self._count += 1
             name = f"{time.time():017.6f}-{os.getpid()}-{self._count}.json"
             try:
-                self._write_file(name, {"route": route, "alert": asdict(alert)})
+                self._write_file(name, {"route": route, "alert": to_builtins(alert)})
             except OSError as error:
                 LOG.warning("an alert could not be written to disk and is kept in memory: %s", error)
                 self._unwritten.append(QueuedAlert(None, route, alert))

@@ -9,10 +9,10 @@ import logging
 import threading
 import time
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 import msgspec
+from msgspec import Struct, field, to_builtins
 
 from console.model.data_folder import refuse_link
 
@@ -21,8 +21,7 @@ MAX_AGE_S = 7 * 86400.0
 MAX_INCIDENTS = 500
 
 
-@dataclass(slots=True)
-class LastAlert:
+class LastAlert(Struct):
     """The last alert of one incident."""
 
     component: str
@@ -96,7 +95,7 @@ class AlertRegister:
                 self._path.unlink(missing_ok=True)
                 return
             refuse_link(temporary).write_text(
-                json.dumps({k: asdict(t) for k, t in self._last_alerts.items()}), encoding="utf-8"
+                json.dumps({k: to_builtins(t) for k, t in self._last_alerts.items()}), encoding="utf-8"
             )
             temporary.replace(self._path)
         except OSError as error:

@@ -8,8 +8,10 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
 from datetime import datetime
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.model.text import clean_line
 from console.settings import AlertRoute
@@ -30,8 +32,7 @@ SendFunction = Callable[[str, Alert], None]
 HOUR_S = 3600.0
 
 
-@dataclass(slots=True)
-class _Delivery:
+class _Delivery(Struct):
     """The routes of one incident's alerts, each with the reason of its last failure; empty before the first attempt."""
 
     title: str
@@ -170,8 +171,7 @@ class RouteQueue:
         self._send(resolve_address(self._route), alert)
 
 
-@dataclass(slots=True)
-class _RouteState:
+class _RouteState(Struct):
     """The state of a route."""
 
     route: AlertRoute

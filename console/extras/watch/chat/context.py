@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Protocol
+
+from msgspec import Struct, field
 
 from console.model.session_api import SessionApi
 from console.model.view import View
@@ -67,8 +68,7 @@ async def _deliver_late(work: asyncio.Task[str], deliver: Callable[[str], Awaita
     await deliver(await work)
 
 
-@dataclass(frozen=True, slots=True)
-class ChatRequest:
+class ChatRequest(Struct, frozen=True):
     """One command from a chat."""
 
     command: str
@@ -88,8 +88,7 @@ class ChatActions(Protocol):
         """Revert everything and disarm; return the results, one a line."""
 
 
-@dataclass(frozen=True, slots=True)
-class ChatContext:
+class ChatContext(Struct, frozen=True):
     """The context of a command."""
 
     session: SessionApi

@@ -8,7 +8,8 @@ import secrets
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.model.text import clean_block, clean_line, find_nearest
 from console.model.ticket import TicketAct
@@ -60,8 +61,7 @@ async def revert_with_code(context: ChatContext, request: ChatRequest) -> str:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class SlashCommand:
+class SlashCommand(Struct, frozen=True):
     """A command that can be typed in a chat."""
 
     name: str

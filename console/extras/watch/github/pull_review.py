@@ -9,9 +9,10 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
+
+from msgspec import Struct
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
@@ -37,8 +38,7 @@ _LIKELY_CHANGE = re.compile(r"^.(services:|method:|\[safety\]| +(privileged|mem_
 COMMENT_MARK = "<!-- chaos-console: review -->"
 
 
-@dataclass(frozen=True, slots=True)
-class PullRequest:
+class PullRequest(Struct, frozen=True):
     """A pull request to review."""
 
     number: int

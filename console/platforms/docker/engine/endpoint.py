@@ -8,9 +8,11 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from console.model.text import register_credentials
 
@@ -24,8 +26,7 @@ MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
 
 
-@dataclass(frozen=True, slots=True)
-class EngineEndpoint:
+class EngineEndpoint(Struct, frozen=True):
     """The way to one engine."""
 
     url: str

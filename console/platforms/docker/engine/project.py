@@ -11,8 +11,10 @@ import asyncio
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
 from typing import Any
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
@@ -30,8 +32,7 @@ _RECREATED_PREFIX = re.compile(r"^[0-9a-f]{12}_")  # prefix that Compose gives t
 NO_COMPOSE_PROJECT = "docker-run"  # project name for containers that were not started by Compose
 
 
-@dataclass(frozen=True, slots=True)
-class ComponentMap:
+class ComponentMap(Struct, frozen=True):
     """Roles and addresses from the settings, which fill gaps in what the engine reports."""
 
     roles: Mapping[str, str] = field(default_factory=dict)  # by the name of a container or a service

@@ -5,8 +5,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from console.faults.kind import Check, NoEffectError, check_running
 from console.platforms.docker.engine import EngineError
@@ -22,8 +23,7 @@ def _list_lines(output: str) -> list[str]:
     return [line for line in output.splitlines() if line.strip()]
 
 
-@dataclass(frozen=True, slots=True)
-class HeldFault:
+class HeldFault(Struct, frozen=True):
     """The `chx` commands that show and revert one held fault."""
 
     show: tuple[str, ...]

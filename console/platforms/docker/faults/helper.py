@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from dataclasses import dataclass
 from typing import Any, NotRequired
+
+from msgspec import Struct
 
 from console.faults import helper_owner
 from console.faults.kind import InstanceUndo, MarkedUndo, finish_despite_cancel
@@ -47,8 +48,7 @@ def is_one_shot(container: str) -> bool:
     return container.startswith(build_helper_name("", "once"))
 
 
-@dataclass(frozen=True, slots=True)
-class HelperSpec:
+class HelperSpec(Struct, frozen=True):
     """The command of a helper container, and what it may see of its target and the host."""
 
     join: str  # the container whose network namespace it enters; empty for no network

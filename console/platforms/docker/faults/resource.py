@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any, ClassVar, NotRequired, TypeVar
+
+from msgspec.structs import replace
 
 from console.faults.kind import (
     Check,

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 from urllib.parse import urlsplit
@@ -95,8 +94,7 @@ class UserEntry(Struct, frozen=True, rename="kebab"):
     exec: PluginEntry | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class KubeAccess:
+class KubeAccess(Struct, frozen=True):
     """The way to one API server, as a kubeconfig or a service account gives it."""
 
     context: str

@@ -4,12 +4,14 @@ growing pause."""
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import logging
 import os
 import time
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from console.model.platform import PlatformError
 
@@ -141,7 +143,7 @@ class KubeLogin:
     def _adopt(self, credentials: Credentials, took_s: float) -> None:
         now = time.time()
         if credentials.expires <= now:  # a clock is wrong, and each request would run the plugin
-            credentials = replace(credentials, expires=now + FILE_CACHE_S)
+            credentials = dataclasses.replace(credentials, expires=now + FILE_CACHE_S)
         left_s = credentials.expires - now
         # A plugin may answer from its cache until the token's very end.
         is_same = self._present is not None and self._present.expires == credentials.expires

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from typing import Any, ClassVar, NotRequired
+
+from msgspec.structs import replace
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import (

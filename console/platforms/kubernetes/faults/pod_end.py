@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from dataclasses import replace
 from typing import ClassVar
+
+from msgspec.structs import replace
 
 from console.faults.kind import (
     Check,

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import build_key
@@ -15,8 +16,7 @@ from console.sim.physics.store.region import build_key
 BASE_LATENCY_S = 0.95e-3  # duration of an operation of one thread at usual speed, tests/records/ at 8 threads
 
 
-@dataclass(frozen=True, slots=True)
-class ForeignLoad:
+class ForeignLoad(Struct, frozen=True):
     """One foreign load."""
 
     threads: int

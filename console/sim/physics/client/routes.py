@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import SimKernel
@@ -25,8 +26,7 @@ LEADER_DISCOVERY_S = (0.05, 1.0)
 MAX_EXACT_STORES = 250  # with more, regions return at whole seconds: each new moment updates the counters of all stores
 
 
-@dataclass(slots=True)
-class LostRegion:
+class LostRegion(Struct):
     """A region that the client cannot use: the store that it used before, and when it will have found the new
     leader."""
 

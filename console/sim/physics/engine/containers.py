@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from msgspec import Struct, field
 
 from console.sim.physics.network.netns import Netns
 
@@ -55,8 +56,7 @@ def format_log_line(wall: float, level: str, text: str) -> str:
     return f"[{stamp}] [{level}] [{text}]"
 
 
-@dataclass(slots=True)
-class Image:
+class Image(Struct):
     """An image that the engine has."""
 
     id: str
@@ -68,8 +68,7 @@ class Image:
     labels: dict[str, str] = field(default_factory=dict)
 
 
-@dataclass(slots=True)
-class NetworkEndpoint:
+class NetworkEndpoint(Struct):
     """The connection of a container to a network; `address` is empty while the container does not run."""
 
     network: str  # name
@@ -81,8 +80,7 @@ class NetworkEndpoint:
     asked_address: str | None = None  # the address requested by the connect call; empty: connected by hand without one
 
 
-@dataclass(slots=True)
-class Network:
+class Network(Struct):
     """A network; `members` are the ids of the running containers attached to it."""
 
     id: str
@@ -95,8 +93,7 @@ class Network:
     members: set[str] = field(default_factory=set)
 
 
-@dataclass(slots=True)
-class ContainerLimits:
+class ContainerLimits(Struct):
     """Limits of the control group; 0 means none. cpu_quota and cpu_period are in microseconds, as in the engine."""
 
     memory: int = 0
@@ -140,8 +137,7 @@ class ContainerProcess(Protocol):
         """Return whether the process listens on this port of the container."""
 
 
-@dataclass(slots=True, eq=False)
-class SimContainer:
+class SimContainer(Struct, eq=False):
     """A container of the simulated engine.
 
     `status` is the engine's word: created, running, paused, restarting, exited, dead.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.kernel.kernel import SimKernel
@@ -14,8 +15,7 @@ from .containers import Image, Network, SimContainer
 MAX_PAST_EVENTS = 2_000  # the real engine keeps the last 256 for `since`; more of them help late readers
 
 
-@dataclass(frozen=True, slots=True)
-class SimEngineEvent:
+class SimEngineEvent(Struct, frozen=True):
     """An event that the simulated engine reports."""
 
     kind: str  # container or network; `attributes` as in Actor.Attributes

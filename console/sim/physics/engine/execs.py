@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.sim.physics.kernel.event_queue import SimOperation
 from console.sim.physics.machine import Machine, run_program
@@ -16,8 +17,7 @@ MAX_EXECS = 500
 OUTPUT_DELAY_S = 0.04  # measured on a real engine: output 40 ms after the start
 
 
-@dataclass(slots=True)
-class ExecInstance:
+class ExecInstance(Struct):
     """An exec instance. `code` is None until it has ended."""
 
     id: str

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.sim.physics.kernel.event_queue import Meters, SimTimer
 from console.sim.physics.kernel.kernel import MIB, SimKernel
@@ -14,8 +15,7 @@ CPU_PERIODS_HZ = 10.0  # CFS periods of 100 ms
 MAX_THROTTLED_S = 0.95  # tests/records/cpu_quota_leader: 0.9 s of throttled time a second at full throttling
 
 
-@dataclass(frozen=True, slots=True)
-class UsageProfile:
+class UsageProfile(Struct, frozen=True):
     """The usual consumption of a kind of process.
 
     Rates per second; memory in bytes, growing towards `warm` within `warm_s`.

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 from string import ascii_lowercase
 from typing import Literal
+
+from msgspec import Struct
 
 from .event_queue import Action, SimTimeline, SimTimer
 from .noise import CpuShortage, RandomStreams
@@ -31,8 +32,7 @@ class PlantedBug(StrEnum):
     LEADERS_STAY_AWAY = "leaders-stay-away"  # PD gives no leaders back to a store that has lost its own
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSpec:
+class ClusterSpec(Struct, frozen=True):
     """The cluster to build. Raises ValueError for a cluster that cannot exist.
 
     The defaults are those of the product's Compose file (3 PD, 3 TiKV, one go-ycsb). Regions are split beforehand, so

@@ -6,16 +6,16 @@ Helper containers (`network_mode=container:ID`) share the namespace of their tar
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from operator import itemgetter
 from typing import Literal
+
+from msgspec import Struct
 
 Direction = Literal["in", "out"]
 Action = Literal["drop", "reject", "delay", "limit", "shake"]
 
 
-@dataclass(frozen=True, slots=True)
-class Rule:
+class Rule(Struct, frozen=True):
     """A packet rule of a simulated network namespace.
 
     drop and reject: with `probability`; delay: `delay_s` +- `jitter_s`; limit: `rate` bytes/s; shake: a share

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from datetime import UTC, datetime
+
+from msgspec import Struct
 
 from console.sim.physics.kernel.event_queue import SimTimer
 from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
@@ -18,8 +19,7 @@ from .stores import SLOW_STORE_SCHEDULER, PdStores, SlowStoreHold, StoreMeta
 KIND_BITS = {"leader": 8, "region": 16, "admin": 2, "replica": 4, "split": 32}
 
 
-@dataclass(slots=True)
-class PdOperator:
+class PdOperator(Struct):
     """A change of a region that the simulated PD has ordered.
 
     `brief` is the text in braces, `step` the change itself; wall times are in Unix seconds.

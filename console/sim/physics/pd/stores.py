@@ -7,6 +7,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+import msgspec
+from msgspec import Struct
+
 from console.sim.physics.kernel.kernel import SimKernel
 from console.sim.physics.store.raft import Raft
 from console.sim.physics.store.region import Region
@@ -68,8 +71,7 @@ class NodeState(IntEnum):
     REMOVED = 3
 
 
-@dataclass(slots=True)
-class StoreMeta:
+class StoreMeta(Struct):
     """A store as PD knows it. Times are the world's seconds; None means never."""
 
     id: int
@@ -81,7 +83,7 @@ class StoreMeta:
     persisted_heartbeat: float | None = None
     state: StoreState = StoreState.UP
     node_state: NodeState = NodeState.SERVING
-    labels: dict[str, str] = field(default_factory=dict)
+    labels: dict[str, str] = msgspec.field(default_factory=dict)
     leader_weight: float = 1.0
     region_weight: float = 1.0
     slow_score: int = 1
@@ -94,7 +96,7 @@ class StoreMeta:
     add_limit: float = 15.0
     remove_limit: float = 15.0
     destroyed: bool = False
-    network_slow: dict[int, int] = field(default_factory=dict)
+    network_slow: dict[int, int] = msgspec.field(default_factory=dict)
     heartbeats: int = 0
     unreachable_since: float | None = None  # since when its peers do not take part
 

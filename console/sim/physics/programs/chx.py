@@ -6,7 +6,8 @@ The real one is a shell script around iptables and tc. Here its commands become 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.machine import Machine

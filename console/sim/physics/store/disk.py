@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from console.sim.physics.kernel.kernel import GIB, SimKernel
 
@@ -25,8 +26,7 @@ THROTTLED_TAIL = 1.5
 BASE_SYNC_S = 0.0012  # an idle SSD's fsync, as raft_engine_sync_log_duration would show [inference]
 
 
-@dataclass(slots=True)
-class Disk:
+class Disk(Struct):
     """The state of a store's volume. Sizes in bytes, delays in seconds."""
 
     capacity: int

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from enum import StrEnum
+
+from msgspec import Struct, field
 
 from console.sim.physics.kernel.kernel import PlantedBug, SimKernel
 
@@ -32,8 +33,7 @@ class RegionError(StrEnum):
     DISK_FULL = "disk_full"
 
 
-@dataclass(frozen=True, slots=True)
-class RawRequest:
+class RawRequest(Struct, frozen=True):
     """A read of the keys from `start` up to `end`, or a write of `changes`, in which None deletes."""
 
     region: int
@@ -48,8 +48,7 @@ class RawRequest:
     is_load: bool = True  # False for a checksum, which the stores count apart from the requests of clients
 
 
-@dataclass(frozen=True, slots=True)
-class RawResponse:
+class RawResponse(Struct, frozen=True):
     """A store's response to a raw request."""
 
     error: RegionError | None = None

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.kernel.kernel import ClusterSpec
@@ -44,8 +45,7 @@ MEMORY_COST_S = 0.003
 Stall = tuple[float, float]  # share of operations, seconds of their additional delay
 
 
-@dataclass(slots=True)
-class StoreService:
+class StoreService(Struct):
     """The speed of one store for the load generator. Times in seconds, `max_ops` in operations/s."""
 
     read_extra: float = 0.0

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from aiohttp import web
+from msgspec import Struct
 
 from console.sim.physics.engine.containers import LogLine, SimContainer
 from console.sim.physics.engine.engine import EngineRefusalError
@@ -17,8 +16,7 @@ from .events import parse_timestamp_ns
 from .stream import Pipe, build_frame, write_pipe
 
 
-@dataclass(frozen=True, slots=True)
-class LogQuery:
+class LogQuery(Struct, frozen=True):
     """The lines of a log that a client requests."""
 
     stdout: bool

@@ -1,4 +1,4 @@
-"""The engine versions that the simulated engine can imitate: their API versions, and the differences in their responses.
+"""The engine versions that the simulator imitates: their API versions, and the differences in their responses.
 
 Sources: Docker's API version history (v1.44: the short id is no longer an alias and is in `DNSNames` instead; v1.52:
 the addresses beside `Networks` are removed) and its deprecation list; Podman's Docker-compatible API of 4.x.
@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 _REMOVED_IN_1_52 = (
     "Bridge", "EndpointID", "Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen", "HairpinMode", "IPAddress",
@@ -18,8 +19,7 @@ _REMOVED_IN_1_52 = (
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class EngineProfile:
+class EngineProfile(Struct, frozen=True):
     """An engine version."""
 
     engine: str

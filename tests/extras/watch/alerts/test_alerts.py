@@ -6,11 +6,11 @@ import asyncio
 import os
 import threading
 import time
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.watch.alerts import router as route_queue
