@@ -16,7 +16,7 @@ class HttpResponse(Protocol):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers by name, in any letter case."""
+        """The headers by name in lower case."""
         ...
 
     def aiter_raw(self) -> AsyncIterator[bytes]:

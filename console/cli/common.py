@@ -329,9 +329,6 @@ async def start_session(options: Options) -> Session:
     """Open and start a session. Raises CommandError."""
     with pause_garbage_collection():
         from console.session.factory import open_session
-        from console.tikv.http_connections import load_http_client
-
-        load_http_client()
     try:
         session = await open_session(options)
     except OpenError as error:

@@ -321,9 +321,6 @@ async def _inject_without_session(
 ) -> tuple[Injection, ...] | Refusal | Preview:
     with pause_garbage_collection():
         from console.session.one_shot_injector import open_one_shot_injector
-        from console.tikv.http_connections import load_http_client
-
-        load_http_client()
     try:
         async with open_one_shot_injector(options) as injector:
             if not dry_run:

@@ -51,9 +51,6 @@ def revert(injection: str | None, keep_armed: bool, as_json: bool) -> int:
     """Revert one INJECTION, or everything, whoever injected it. Reverting everything disarms each lab that had one."""
     with pause_garbage_collection():
         from console.session.offline_revert import revert_labs
-        from console.tikv.http_connections import load_http_client
-
-        load_http_client()
     result = _run_with_journal(revert_labs(injection, disarm=not keep_armed))
     code = set_exit_code(_choose_exit_code(result))
     if as_json:

@@ -96,9 +96,6 @@ def _import_session() -> None:
     with pause_garbage_collection():
         import console.experiments.runs.in_session
         import console.session.factory  # noqa: F401
-        from console.tikv.http_connections import load_http_client
-
-        load_http_client()
 
 
 def _serve_browser(port: int) -> int:

@@ -3,27 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import base64
-import contextlib
 import errno
-import ipaddress
 import socket
 import ssl
 import time
 from functools import lru_cache
 from typing import Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import urlsplit
 
+from console.boundary.http_client import describe_cause
+from console.boundary.http_connection import HttpConnection, open_connection
+from console.boundary.http_parser import DisconnectedError
+from console.boundary.http_request import encode_request, parse_url
+from console.boundary.http_transport import EagerTransport
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TLS_ALERT, TlsAccess, is_name_mismatch
-
-from .bare_connection import BareConnection
 
 BAD_ANSWER = "BadAnswer"
 BAD_TLS = "BadTls"  # the handshake failed, because one side does not accept the other's certificate
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-# The connection is used again only after a response within these limits.
-MAX_HEADERS = 40
-MAX_BODY_BYTES = 64_000
+MAX_BODY_BYTES = 64_000  # the connection is not used again after a longer body
 _UNREACHABLE_ERRORS = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENETDOWN)
 
 
@@ -51,155 +48,109 @@ async def get(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -
         connection.close()
 
 
-@lru_cache(maxsize=4096)
-def _is_address(url: str) -> bool:
-    """Return whether connecting needs no resolver. False for an invalid URL, which `Connection.ask` reports."""
-    try:
-        ipaddress.ip_address(parse_address(url)[0])
-    except ValueError:
-        return False
-    return True
-
-
 class Connection:
     """One connection to one process."""
 
     def __init__(self, tls: TlsAccess = NO_TLS, *, held: bool = False) -> None:
         self._tls = tls
         self._held = held  # it is used for more than one request
-        self._streams: Streams | None = None
-        self._bare: BareConnection | None = None  # used in place of streams if neither TLS nor a resolver is needed
+        self._http: HttpConnection | None = None
 
     @property
     def socket(self) -> Any:
         """Return the socket, for the kernel's figures about it; None before the connection is open."""
-        if self._bare is not None:
-            return self._bare.socket
-        return None if self._streams is None else self._streams[1].get_extra_info("socket")
+        return None if self._http is None else self._http.transport.get_extra_info("socket")
 
     def close(self) -> None:
         """Close the connection, even during a request."""
-        if self._streams is not None:
-            self._streams[1].transport.abort()
-            self._streams = None
-        if self._bare is not None:
-            self._bare.close()
-            self._bare = None
+        if self._http is not None:
+            self._http.close()
+            self._http = None
 
     async def send_request(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         """Send `GET path`, connecting first if necessary. Never raises for network errors."""
-        if self._streams is None and self._tls.get_context(url) is None and _is_address(url):
-            response = await self._request_plain(url, path, deadline_s)
-            if response.get("status") != 400:  # the body of a 400 may say that the port speaks TLS
-                return response
-            self.close()
-        return await self._request_by_stream(url, path, deadline_s)
-
-    async def _request_plain(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
         began = time.perf_counter()
-        if self._bare is None:
-            self._bare = BareConnection(parse_address(url), held=self._held)
         try:
-            response = await self._bare.send_request(_build_request(url, path, self._held), deadline_s)
-            answer = _parse_status_line(response.partition(b"\n")[0])
+            request = _build_request(url, path, self._held)
+            if self._http is None:
+                self._http = await self._connect(url, deadline_s)
+            self._http.send_request(request)
+            response = await self._read_response(self._http, began + deadline_s)
         except (OSError, ValueError, EOFError) as error:
-            answer = _describe_failure(error, self._bare.phase, url)
-        answer["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        if not self._bare.open:
-            self.close()
-        return answer
-
-    async def _request_by_stream(self, url: str, path: str, deadline_s: float) -> dict[str, Any]:
-        began = time.perf_counter()
-        phase = "ConnectTimeout"
-        try:
-            async with asyncio.timeout(deadline_s):
-                if self._streams is None:
-                    self._streams = await _open_streams(url, self._tls)
-                phase = "ReadTimeout"
-                response = await self._exchange_request(url, path)
-        except (OSError, ValueError, EOFError) as error:
-            response = _describe_failure(error, phase, url)
+            response = _describe_failure(error, self._http, url)
         response["rtt_ms"] = round((time.perf_counter() - began) * 1000, 2)
-        return response
-
-    async def _exchange_request(self, url: str, path: str) -> dict[str, Any]:
-        assert self._streams is not None
-        reader, writer = self._streams
-        writer.write(_build_request(url, path, self._held))
-        response = _parse_status_line(await reader.readline())
-        if response.get("status") == 400 and PLAIN_TO_TLS in await reader.read(2048):
-            return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
-        if self._held and "status" in response and not await _read_rest(reader):
+        if self._http is not None and not self._http.is_reusable:
             self.close()
         return response
 
+    async def _connect(self, url: str, deadline_s: float) -> HttpConnection:
+        parts = parse_url(url)
+        if parts.scheme == "https" or not parts.is_address:
+            return await _open_connection(url, deadline_s, self._tls)
+        connection = HttpConnection()
+        EagerTransport(parts.host, parts.port, connection)
+        return connection
 
-def _describe_failure(error: Exception, phase: str, url: str) -> dict[str, Any]:
-    """Return the error as a flight record names it.
+    async def _read_response(self, connection: HttpConnection, until: float) -> dict[str, Any]:
+        head = await connection.read_head(until - time.perf_counter())
+        body = b""
+        if head.status_code == 400:
+            body = await connection.read_piece(until - time.perf_counter())
+        if PLAIN_TO_TLS in body:
+            return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
+        size = len(body)
+        while self._held and head.keeps_alive and not head.is_complete and size <= MAX_BODY_BYTES:
+            size += len(await connection.read_piece(until - time.perf_counter()))
+        return {"status": head.status_code, "body": ""}
 
-    Args:
-        phase: The name of a time-out at that moment.
-    """
+
+def _describe_failure(error: Exception, connection: HttpConnection | None, url: str) -> dict[str, Any]:
+    """Return the error as a flight record names it."""
+    first_bytes = b"" if connection is None else connection.response.first_bytes
+    if first_bytes.startswith(TLS_ALERT):
+        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
+    if isinstance(error, OSError):
+        return _describe_os_error(error, _is_connected(connection), url)
+    if isinstance(error, DisconnectedError) and not first_bytes:
+        return {"error": "RemoteProtocolError", "msg": str(error)}
+    return {"error": BAD_ANSWER, "msg": str(error)[:200]}  # no HTTP, a short response or an invalid host name
+
+
+def _is_connected(connection: HttpConnection | None) -> bool:
+    if connection is None:
+        return False
+    return not isinstance(connection.transport, EagerTransport) or connection.transport.is_connected
+
+
+def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str, Any]:
     if isinstance(error, TimeoutError):  # of the deadline, or of the system
-        return {"error": phase, "msg": ""}
+        return {"error": "ReadTimeout" if is_connected else "ConnectTimeout", "msg": ""}
     if isinstance(error, ssl.SSLError):
         return {"error": BAD_TLS, "msg": describe_tls_error(error)}
-    if isinstance(error, ConnectionRefusedError):
-        return {"error": "ConnectError", "msg": "Connection refused"}
-    if isinstance(error, ConnectionError):
-        return {"error": "ReadError" if phase == "ReadTimeout" else "ConnectError", "msg": _describe_os_error(error)}
     if isinstance(error, socket.gaierror):
         return {"error": "ConnectError", "msg": f"{parse_address(url)[0]}: {error.strerror}"}
-    if isinstance(error, OSError):
-        unreachable = error.errno in _UNREACHABLE_ERRORS
-        return {"error": "ConnectTimeout" if unreachable else "ConnectError", "msg": _describe_os_error(error)}
-    return {"error": BAD_ANSWER, "msg": str(error)[:200]}  # an endless line, a short answer or an invalid host name
-
-
-async def _read_rest(reader: asyncio.StreamReader) -> bool:
-    """Read headers and body to their end. Returns False if the connection cannot be used again."""
-    length: int | None = None
-    for _ in range(MAX_HEADERS):
-        name, _, value = (await reader.readline()).strip().lower().partition(b":")
-        if not name:
-            break
-        if name == b"content-length" and value.strip().isdigit() and len(value) < 20:
-            length = int(value)
-        elif name == b"connection" and value.strip() == b"close":
-            return False
-    if length is None or length > MAX_BODY_BYTES:
-        return False
-    await reader.readexactly(length)
-    return True
+    if isinstance(error, ConnectionError) and is_connected and not isinstance(error, ConnectionRefusedError):
+        return {"error": "ReadError", "msg": describe_cause(error)}
+    return {
+        "error": "ConnectTimeout" if error.errno in _UNREACHABLE_ERRORS else "ConnectError",
+        "msg": describe_cause(error),
+    }
 
 
 @lru_cache(maxsize=4096)
 def _build_request(url: str, path: str, held: bool) -> bytes:
-    host, port = parse_address(url)
-    ending = "" if held else "Connection: close\r\n"
-    return f"GET {path} HTTP/1.1\r\nHost: {host}:{port}\r\n{_build_credentials(url)}{ending}\r\n".encode()
+    parts = parse_url(url)
+    headers = [] if held else [("Connection", "close")]
+    if parts.authorization:
+        headers.append(("Authorization", parts.authorization))
+    return encode_request("GET", path, parts.authority, headers)
 
 
-def _build_credentials(url: str) -> str:
-    """Return the header for the user and password of a URL, or an empty string."""
-    parts = urlsplit(url)
-    if parts.username is None:
-        return ""
-    pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-    return f"Authorization: Basic {base64.b64encode(pair.encode()).decode()}\r\n"
-
-
-async def _open_streams(url: str, tls: TlsAccess) -> Streams:
-    host, port = parse_address(url)
+async def _open_connection(url: str, deadline_s: float, tls: TlsAccess) -> HttpConnection:
+    parts = parse_url(url)
     context = tls.get_context(url)
-    if context is None:
-        return await asyncio.open_connection(host, port)
-
-    async def connect(name: str) -> Streams:
-        return await asyncio.open_connection(host, port, ssl=context, server_hostname=name)
-
-    return await tls.connect_by_name(url, connect)
+    async with asyncio.timeout(deadline_s):
+        return await tls.connect_by_name(url, lambda name: open_connection(parts, context, name, deadline_s))
 
 
 def describe_tls_error(error: ssl.SSLError) -> str:
@@ -215,42 +166,22 @@ def describe_tls_error(error: ssl.SSLError) -> str:
     return f"TLS: {error.reason or error}"
 
 
-def _describe_os_error(error: OSError) -> str:
-    return error.strerror or str(error)
-
-
-def _parse_status_line(line: bytes) -> dict[str, Any]:
-    parts = line.split(b" ", 2)
-    if line.startswith(TLS_ALERT):
-        return {"error": SPEAKS_TLS, "msg": TLS_ADVICE}
-    if not line:
-        return {"error": "RemoteProtocolError", "msg": "Server disconnected without sending a response."}
-    if len(parts) < 2 or not parts[0].startswith(b"HTTP/") or not (parts[1].isdigit() and len(parts[1]) == 3):
-        return {"error": BAD_ANSWER, "msg": repr(line[:60])}
-    return {"status": int(parts[1]), "body": ""}
-
-
-async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> Streams:
+async def open_idle(url: str, path: str, deadline_s: float, tls: TlsAccess = NO_TLS) -> HttpConnection:
     """Open an idle connection without keep-alive packets. Raises OSError if it cannot be opened.
 
     The connection sends one request for `path`. A server that shuts down closes a connection that it has answered, but
     PD waits for one that has never sent anything (docs/facts/tikv.md 1.1).
     """
-    async with asyncio.timeout(deadline_s):
-        streams = await _open_streams(url, tls)
-    streams[1].write(_build_request(url, path, held=True))
-    sock = streams[1].get_extra_info("socket")
-    if sock is not None:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
-    return streams
+    connection = await _open_connection(url, deadline_s, tls)
+    if not connection.transport.is_closing():
+        connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
+    connection.send_request(_build_request(url, path, held=True))
+    return connection
 
 
-async def wait_until_closed(streams: Streams) -> None:
+async def wait_until_closed(connection: HttpConnection) -> None:
     """Wait until the other side ends an idle connection."""
-    reader, writer = streams
     try:
-        with contextlib.suppress(ConnectionError):
-            while await reader.read(1024):
-                continue
+        await connection.wait_until_closed()
     finally:
-        writer.transport.abort()
+        connection.close()

@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from console.boundary import caps, http_body
+from console.boundary.http_client import HttpError
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
 from console.model.finite_number import is_in_counter_range
 from console.model.observation import NOT_ASKED, Observation
-from console.tikv.http_connections import HttpConnections, HttpError
+from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
 
 from .clock import Clock

@@ -18,11 +18,12 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from console.boundary import caps, http_body, json_text
+from console.boundary.http_client import HttpError
 from console.boundary.shapes import read_mapping
 from console.model.text import clean_line, register_credentials
 
 from .address import PD_API, PD_PING
-from .http_connections import HttpConnections, HttpError
+from .http_connections import HttpConnections
 from .tls import NO_TLS, PLAIN_TO_TLS, SPEAKS_TLS, TLS_ADVICE, TlsAccess
 
 DEADLINE_S = 2.0

@@ -100,9 +100,8 @@ def _load_system_trust() -> ssl.SSLContext:
 def is_name_mismatch(error: BaseException | None) -> bool:
     """Return whether a connection failed only because the certificate has another name."""
     while error is not None:
-        code = getattr(error, "verify_code", None)  # aiohttp's own error is of this type too, but has no code
-        if isinstance(error, ssl.SSLCertVerificationError) and code is not None:
-            return code in _NAME_MISMATCH_CODES
+        if isinstance(error, ssl.SSLCertVerificationError):
+            return error.verify_code in _NAME_MISMATCH_CODES
         error = error.__cause__ or error.__context__
     return False
 

@@ -10,7 +10,8 @@ import pytest_asyncio
 
 from console.boundary import http_body
 from console.boundary.caps import PD_RESPONSE
-from console.tikv.http_connections import HttpConnections, HttpError
+from console.boundary.http_client import HttpError
+from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
 WHOLE_ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"

@@ -5,12 +5,12 @@ import contextlib
 
 import pytest
 
-from console.tikv.http_connections import HttpConnections, HttpError
+from console.boundary.http_client import HttpError
+from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
 DEADLINE_S = 20.0
 HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
-# So many chunks make aiohttp pause before the end of the answer, as a page of metrics does by its size.
 LONG_ANSWER = HEAD + b"1\r\nx\r\n" * 20_000 + b"0\r\n\r\n"
 
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
+from console.boundary.http_client import HttpError
 from console.faults.kind import Check, FaultKind, InjectionSpec, MarkedUndo, build_undo, check_running
 from console.faults.lab import ASK_TIMEOUT_S, Lab
 from console.faults.platform import Platform, load_platform
@@ -30,7 +31,6 @@ from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 from console.sim.wire.http import WireRequest
 from console.storage.labs import EMBEDDED_PREFIX
-from console.tikv.http_connections import HttpError
 from console.tikv.pd_client import PdClient
 
 

@@ -10,8 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from console.boundary import caps, http_body, json_text
-from console.tikv.http_connections import HttpConnections, HttpError
-from console.tikv.tls import NO_TLS
+from console.boundary.http_client import HttpError, UnixPool
 
 from .errors import EngineError, shorten_id
 
@@ -22,7 +21,7 @@ class LocalStatistics:
     """The connections to the socket of one engine."""
 
     def __init__(self, socket_path: str) -> None:
-        self._connections = HttpConnections(NO_TLS, socket_path=socket_path)
+        self._connections = UnixPool(socket_path)
 
     async def read_sample(self, version: str, container: str, deadline_s: float) -> dict[str, Any] | None:
         """Return the statistics of a container, or None if it is gone or does not run. Raises EngineError."""
@@ -31,7 +30,7 @@ class LocalStatistics:
         try:
             async with (
                 asyncio.timeout(deadline_s),
-                self._connections.stream("GET", url, deadline_s=deadline_s) as response,
+                self._connections.stream("GET", url, connect_s=deadline_s, read_s=deadline_s) as response,
             ):
                 content = await http_body.read_body(response, caps.ENGINE_RESPONSE)
             if response.status_code in NO_SAMPLE_STATUSES:

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Mapping
 from email.utils import parsedate_to_datetime
 from typing import Any, ClassVar
 
+from console.boundary.http_client import HttpError
 from console.faults.kind import Check, InjectionSpec, NoEffectError
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
@@ -20,7 +21,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
-from console.tikv.http_connections import HttpConnections, HttpError
+from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS
 
 from ..lab import KubeLab
@@ -115,9 +116,9 @@ async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
 
 def _parse_date(status: int, headers: Mapping[str, str]) -> float:
     """Return the time at which a response was sent, in Unix seconds. Raises ValueError."""
-    if status != 200 or "Date" not in headers:
+    if status != 200 or "date" not in headers:
         raise ValueError(f"HTTP {status}" if status != 200 else "its answer has no date")
-    return parsedate_to_datetime(headers["Date"]).timestamp()
+    return parsedate_to_datetime(headers["date"]).timestamp()
 
 
 @contextlib.asynccontextmanager

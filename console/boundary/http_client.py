@@ -1,0 +1,227 @@
+"""The HTTP/1.1 client for engines, API servers, PD and stores: pools of kept connections.
+
+It follows no redirect, keeps no cookie, unpacks nothing and ignores the environment. Errors have the names of flight
+records (docs/flight-record.md), which are httpx's names.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+import time
+from collections.abc import AsyncIterator
+from weakref import WeakValueDictionary
+
+from .http_body import PLAIN_ONLY
+from .http_connection import CONNECTION_ERRORS, HttpConnection, open_connection
+from .http_request import Headers, Url, encode_request, parse_url
+
+IDLE_CONNECTION_S = 30.0  # an idle connection is kept so long
+_IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "PUT", "DELETE"})
+_COMMON_HEADERS = (("User-Agent", "chaos-console"), *PLAIN_ONLY.items())
+_Server = tuple[str, int, ssl.SSLContext | None, str]  # host, port, TLS context and the name in the certificate
+
+
+class HttpError(Exception):
+    """A request without a complete response. Its `__cause__` is the error of the system, of TLS or of the parser.
+
+    Args:
+        name: The error's name in flight records.
+    """
+
+    def __init__(self, name: str, message: str) -> None:
+        super().__init__(message)
+        self.name = name
+
+
+class Response:
+    """A response whose body has not been read yet."""
+
+    def __init__(self, connection: HttpConnection, deadline_s: float | None) -> None:
+        self._connection = connection
+        self._deadline_s = deadline_s
+        self.status_code = connection.response.status_code
+        self.reason = connection.response.reason.decode("latin-1")
+        self.headers = connection.response.headers  # by name in lower case
+
+    async def aiter_raw(self) -> AsyncIterator[bytes]:
+        """Yield the bytes of the body as they arrive. Raises HttpError."""
+        try:
+            while piece := await self._connection.read_piece(self._deadline_s):
+                yield piece
+        except CONNECTION_ERRORS as error:
+            raise _build_read_error(error) from error
+
+
+class HttpPool:
+    """Connections over TCP. A subclass reaches its servers in another way.
+
+    Args:
+        at_once: The limit of simultaneous requests to one server; None for no limit.
+    """
+
+    def __init__(self, at_once: int | None = None, idle_s: float = IDLE_CONNECTION_S) -> None:
+        self._at_once = at_once
+        self._idle_s = idle_s
+        self._slots: WeakValueDictionary[_Server, asyncio.Semaphore] = WeakValueDictionary()
+        self._idle: dict[_Server, list[tuple[HttpConnection, float]]] = {}  # each with the time at which it expires
+        self._busy: set[HttpConnection] = set()
+        self._sweep: asyncio.TimerHandle | None = None
+
+    @contextlib.asynccontextmanager
+    async def stream(
+        self,
+        method: str,
+        url: str,
+        *,
+        connect_s: float,
+        read_s: float | None,
+        headers: Headers = (),
+        body: bytes = b"",
+        context: ssl.SSLContext | None = None,
+        name: str = "",
+    ) -> AsyncIterator[Response]:
+        """Send a request and yield the response before its body is read. Raises HttpError.
+
+        Args:
+            connect_s: The deadline for a new connection, with its TLS handshake.
+            read_s: The deadline for the head of the response, and between two pieces of its body; None for none.
+            context: The TLS context, which a URL with `https` needs.
+            name: The name that the server's certificate must have, if it is not the URL's host.
+        """
+        try:
+            parts = parse_url(url)
+            if (parts.scheme == "https") != (context is not None):
+                raise ValueError("certificates are needed for https, and only for it")
+            request = self._encode_request(method, parts, _complete_headers(parts, headers), body)
+        except ValueError as error:
+            raise HttpError("InvalidURL", str(error)) from error
+        server = (parts.host, parts.port, context, name)
+        async with self._get_slots(server):
+            connection = self._take_idle(server, method)
+            if connection is None or not await self._exchange(connection, method, request, read_s, is_reused=True):
+                connection = await self._connect_in_time(parts, context, name, connect_s)
+                await self._exchange(connection, method, request, read_s, is_reused=False)
+            try:
+                yield Response(connection, read_s)
+            finally:
+                self._release(server, connection)
+
+    async def close(self) -> None:
+        """Close all connections; requests on them fail. Idempotent; the pool can be used again."""
+        connections = [*self._busy, *(connection for idle in self._idle.values() for connection, _ in idle)]
+        self._idle.clear()
+        self._busy.clear()
+        if self._sweep is not None:
+            self._sweep.cancel()
+            self._sweep = None
+        for connection in connections:
+            connection.close()
+        if connections:
+            await asyncio.sleep(0)  # a transport closes its socket in the next turn of the loop
+
+    def _encode_request(self, method: str, url: Url, headers: Headers, body: bytes) -> bytes:
+        return encode_request(method, url.target, url.authority, headers, body)
+
+    async def _connect(self, url: Url, context: ssl.SSLContext | None, name: str, deadline_s: float) -> HttpConnection:
+        return await open_connection(url, context, name, deadline_s)
+
+    async def _connect_in_time(
+        self, url: Url, context: ssl.SSLContext | None, name: str, deadline_s: float
+    ) -> HttpConnection:
+        try:
+            async with asyncio.timeout(deadline_s):
+                return await self._connect(url, context, name, deadline_s)
+        except TimeoutError as error:
+            raise HttpError("ConnectTimeout", "") from error
+        except (OSError, UnicodeError) as error:  # the resolver refuses an overlong name with a UnicodeError
+            raise HttpError("ConnectError", describe_cause(error)) from error
+
+    async def _exchange(
+        self, connection: HttpConnection, method: str, request: bytes, read_s: float | None, *, is_reused: bool
+    ) -> bool:
+        """Send a request and wait for the head of its response. Returns False if it has to be sent again.
+
+        A server may close an idle connection while a request is on its way, which says nothing about its health.
+        """
+        self._busy.add(connection)
+        try:
+            connection.send_request(request, method)
+            await connection.read_head(read_s)
+        except BaseException as error:
+            is_stale = is_reused and connection in self._busy and not connection.response.first_bytes
+            self._busy.discard(connection)
+            connection.close()
+            if not isinstance(error, CONNECTION_ERRORS):
+                raise
+            if is_stale and method in _IDEMPOTENT_METHODS and not isinstance(error, TimeoutError):
+                return False
+            raise _build_read_error(error) from error
+        return True
+
+    def _get_slots(self, server: _Server) -> contextlib.AbstractAsyncContextManager[None]:
+        if self._at_once is None:
+            return contextlib.nullcontext()
+        return self._slots.setdefault(server, asyncio.Semaphore(self._at_once))
+
+    def _take_idle(self, server: _Server, method: str) -> HttpConnection | None:
+        idle = self._idle.get(server)
+        while idle:
+            connection, expiry = idle.pop()
+            is_usable = connection.is_reusable and time.monotonic() < expiry
+            if is_usable and (method in _IDEMPOTENT_METHODS or not connection.has_unseen_input()):
+                return connection
+            connection.close()
+        return None
+
+    def _release(self, server: _Server, connection: HttpConnection) -> None:
+        self._busy.discard(connection)
+        if not connection.is_reusable:
+            connection.close()
+            return
+        self._idle.setdefault(server, []).append((connection, time.monotonic() + self._idle_s))
+        if self._sweep is None:
+            self._sweep = asyncio.get_running_loop().call_later(self._idle_s, self._close_expired)
+
+    def _close_expired(self) -> None:
+        now = time.monotonic()
+        for server, idle in list(self._idle.items()):
+            while idle and idle[0][1] <= now:
+                idle.pop(0)[0].close()
+            if not idle:
+                del self._idle[server]
+        self._sweep = asyncio.get_running_loop().call_later(self._idle_s, self._close_expired) if self._idle else None
+
+
+class UnixPool(HttpPool):
+    """Connections to one Unix socket, whatever host a request names."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self._path = path
+
+    async def _connect(self, *_: object) -> HttpConnection:
+        return (await asyncio.get_running_loop().create_unix_connection(HttpConnection, self._path))[1]
+
+
+def _complete_headers(url: Url, headers: Headers) -> Headers:
+    all_headers = [*_COMMON_HEADERS, *headers]
+    if url.authorization and all(name.lower() != "authorization" for name, _ in all_headers):
+        all_headers.append(("Authorization", url.authorization))
+    return all_headers
+
+
+def _build_read_error(error: Exception) -> HttpError:
+    if isinstance(error, TimeoutError):
+        return HttpError("ReadTimeout", "")
+    return HttpError("ReadError" if isinstance(error, OSError) else "RemoteProtocolError", describe_cause(error))
+
+
+def describe_cause(error: Exception) -> str:
+    """Return the system's words for an error, without the address that asyncio adds."""
+    # The numbers of a resolver are negative, and those of TLS are not the system's.
+    if isinstance(error, OSError) and (error.errno or 0) > 0 and not isinstance(error, ssl.SSLError):
+        return os.strerror(error.errno or 0)
+    return str(error)

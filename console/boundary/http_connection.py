@@ -1,0 +1,189 @@
+"""One HTTP/1.1 connection, which serves one request after the other."""
+
+from __future__ import annotations
+
+import asyncio
+import select
+import socket
+import ssl
+from typing import Any, cast
+
+from .http_parser import DisconnectedError, MalformedResponseError, ResponseParser
+from .http_request import Url
+
+MAX_UNREAD_BYTES = 256_000  # of a body; then the server has to wait for the reader
+CONNECTION_ERRORS = (OSError, DisconnectedError, MalformedResponseError)  # OSError includes TimeoutError and SSLError
+
+
+class HttpConnection(asyncio.Protocol):
+    """The protocol of a connection. Reading raises one of `CONNECTION_ERRORS`; a deadline of None is no deadline."""
+
+    transport: asyncio.Transport
+
+    def __init__(self) -> None:
+        self.response = ResponseParser()  # to the last request; a server may speak before the first one
+        self._is_used = False
+        self._is_closed = False
+        self._is_paused = False
+        self._failure: Exception | None = None  # why the response will not be complete
+        self._waiter: asyncio.Future[bool] | None = None  # its result says whether something happened in time
+
+    @property
+    def is_reusable(self) -> bool:
+        """Whether the connection can take another request."""
+        return self.response.is_complete and self.response.keeps_alive and not self._is_closed
+
+    def has_unseen_input(self) -> bool:
+        """Return whether the kernel holds bytes, or the end of the connection, that the event loop has not seen yet."""
+        if self.transport.is_closing():
+            return True
+        poller = select.poll()
+        poller.register(self.transport.get_extra_info("socket").fileno(), select.POLLIN)
+        return bool(poller.poll(0))
+
+    def send_request(self, request: bytes, method: str = "GET") -> None:
+        """Send an encoded request. A failure shows when the response is read."""
+        if self._is_used or method != "GET":
+            self.response = ResponseParser(method)
+        self._is_used = True
+        if self._is_closed or self.transport.is_closing():
+            self._end(None)
+        else:
+            self._resume_reading()
+            self.transport.write(request)
+
+    async def read_head(self, deadline_s: float | None) -> ResponseParser:
+        """Return the response as soon as its status and headers are known."""
+        until = _add_to_now(deadline_s)
+        while not self.response.status_code:
+            await self._wait_for_input(until)
+        return self.response
+
+    async def read_piece(self, deadline_s: float | None) -> bytes:
+        """Return the next bytes of the body; they are empty at its end."""
+        while not self.response.unread_bytes and not self.response.is_complete:
+            await self._wait_for_input(_add_to_now(deadline_s))
+        self._resume_reading()
+        return self.response.take_body()
+
+    async def wait_until_closed(self) -> None:
+        """Drop all input until the connection ends."""
+        self.response.is_complete = True
+        self.response.take_body()
+        self._resume_reading()
+        while not self._is_closed:
+            await self._wait_for_input(None)
+
+    def close(self) -> None:
+        """Close the connection at once, even during a request. Idempotent."""
+        if not self._is_closed:
+            self._failure = ConnectionAbortedError("the connection was closed")
+            self._is_closed = True
+            self._wake_reader(True)
+        self.transport.abort()
+
+    async def _wait_for_input(self, until: float | None) -> None:
+        if self._failure is not None:
+            raise self._failure
+        loop = asyncio.get_running_loop()
+        self._waiter = loop.create_future()
+        timer = None if until is None else loop.call_at(until, self._wake_reader, False)
+        try:
+            is_in_time = await self._waiter
+        finally:
+            self._waiter = None
+            if timer is not None:
+                timer.cancel()
+        if not is_in_time:
+            raise TimeoutError
+
+    def _wake_reader(self, is_in_time: bool) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(is_in_time)
+
+    def _resume_reading(self) -> None:
+        if self._is_paused and not self._is_closed and not self.transport.is_closing():
+            self._is_paused = False
+            self.transport.resume_reading()
+
+    def _end(self, error: Exception | None) -> None:
+        self._is_closed = True
+        if self._failure is None:
+            try:
+                self.response.feed_eof()
+            except DisconnectedError as disconnection:
+                self._failure = error if isinstance(error, OSError) else disconnection
+        self._wake_reader(True)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Keep the transport."""
+        self.transport = cast("asyncio.Transport", transport)
+
+    def data_received(self, data: bytes) -> None:
+        """Parse the bytes, and stop reading while too many wait for the reader."""
+        if self._is_closed:
+            return
+        try:
+            self.response.feed(data)
+        except MalformedResponseError as error:
+            self.close()
+            self._failure = error
+            return
+        if self.response.unread_bytes > MAX_UNREAD_BYTES and not self._is_paused:
+            self._is_paused = True
+            self.transport.pause_reading()
+        self._wake_reader(True)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        """End the response, as complete or as failed."""
+        self._end(error)
+
+
+def _add_to_now(seconds: float | None) -> float | None:
+    return None if seconds is None else asyncio.get_running_loop().time() + seconds
+
+
+def build_tls_options(url: Url, context: ssl.SSLContext | None, name: str) -> dict[str, Any]:
+    """Return the arguments for TLS of the event loop's `create_connection`.
+
+    Args:
+        name: The name that the server's certificate must have, if it is not the URL's host.
+    """
+    return {} if context is None else {"ssl": context, "server_hostname": name or url.host}
+
+
+async def open_connection(url: Url, context: ssl.SSLContext | None, name: str, deadline_s: float) -> HttpConnection:
+    """Connect to the host of a URL. Raises OSError. The caller has to enforce the deadline."""
+    loop = asyncio.get_running_loop()
+    options = build_tls_options(url, context, name)
+    if url.is_address:
+        return (await loop.create_connection(HttpConnection, url.host, url.port, **options))[1]
+    sock = await _connect_by_name(url, deadline_s)
+    return (await loop.create_connection(HttpConnection, sock=sock, **options))[1]
+
+
+async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
+    """Try the addresses of a host in turn. Each gets a share of the time, so that a silent one hides no other."""
+    addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=socket.SOCK_STREAM)
+    errors: list[OSError] = []
+    for index, (family, _, _, _, address) in enumerate(addresses):
+        is_last = index == len(addresses) - 1
+        try:
+            async with asyncio.timeout(None if is_last else deadline_s / min(len(addresses), 3)):
+                return await _connect_socket(family, address)
+        except OSError as error:
+            errors.append(error)
+    # A refusal says more than the failure of an address family that this machine lacks.
+    raise next((error for error in errors if isinstance(error, ConnectionRefusedError)), errors[0])
+
+
+async def _connect_socket(family: int, address: Any) -> socket.socket:
+    sock = socket.socket(family)
+    try:
+        sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().sock_connect(sock, address)
+    except BaseException:
+        sock.close()
+        raise
+    return sock

@@ -1,0 +1,74 @@
+"""The URL and the bytes of an HTTP/1.1 request."""
+
+from __future__ import annotations
+
+import base64
+import ipaddress
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from urllib.parse import quote, unquote, urlsplit
+
+from msgspec import Struct
+
+Headers = Iterable[tuple[str, str]]
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_UNQUOTED = "%/?:@!$&'()*+,;="
+_TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+class Url(Struct, frozen=True):
+    """The parts of a URL that a request needs."""
+
+    scheme: str
+    host: str
+    port: int
+    authority: str  # the value of the header Host
+    target: str  # path and query
+    authorization: str  # the header's value for the user and password in the URL; empty without them
+    is_address: bool  # the host needs no resolver
+
+
+@lru_cache(maxsize=4096)
+def parse_url(url: str) -> Url:
+    """Return the parts of a URL; cached, because the same ones are requested again and again. Raises ValueError."""
+    parts = urlsplit(url)
+    if not url.isprintable() or parts.scheme not in _DEFAULT_PORTS or not parts.hostname or " " in parts.hostname:
+        raise ValueError(f"{parts.scheme + '://' + parts.netloc.rpartition('@')[2]!r} is not a valid address")
+    host = parts.hostname if parts.hostname.isascii() else parts.hostname.encode("idna").decode()
+    port = _DEFAULT_PORTS[parts.scheme] if parts.port is None else parts.port
+    authority = format_authority(host, port).removesuffix(f":{_DEFAULT_PORTS[parts.scheme]}")
+    target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    authorization = ""
+    if parts.username is not None:
+        pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
+        authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
+    return Url(parts.scheme, host, port, authority, quote(target, _UNQUOTED), authorization, _is_address(host))
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def format_authority(host: str, port: int) -> str:
+    """Return `host:port`, with an IPv6 address in brackets."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def encode_request(method: str, target: str, authority: str, headers: Headers = (), body: bytes = b"") -> bytes:
+    """Return a whole request. Raises ValueError for a target or header that would break its line."""
+    if not _TOKEN.fullmatch(method) or " " in target or not (target + authority).isprintable():
+        raise ValueError("the request has an invalid method or target")
+    lines = [f"{method} {target} HTTP/1.1", f"Host: {authority}"]
+    for name, value in headers:
+        if not _TOKEN.fullmatch(name) or _CONTROL_CHARACTER.search(value):
+            raise ValueError(f"the header {name[:60]!r} is invalid")
+        lines.append(f"{name}: {value}")
+    if body or method in ("POST", "PUT", "PATCH"):
+        lines.append(f"Content-Length: {len(body)}")
+    return "\r\n".join(lines).encode(errors="surrogateescape") + b"\r\n\r\n" + body

@@ -1,0 +1,106 @@
+"""A transport for short requests whose time is measured: it sends in the same turn of the event loop as it connects.
+
+The loop's own transports need three more turns. A busy console would count those as the server's time, and a stalled
+one would report a time-out for a request that it never sent. This transport knows neither TLS nor host names.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+from typing import Any
+
+MAX_READ_BYTES = 16_384
+
+
+class EagerTransport(asyncio.Transport):
+    """A non-blocking socket that begins to connect at once. Raises OSError if that fails immediately."""
+
+    def __init__(self, host: str, port: int, protocol: asyncio.Protocol) -> None:
+        self.is_connected = False  # whether the TCP handshake has succeeded
+        self._loop = asyncio.get_running_loop()
+        self._protocol: asyncio.Protocol | None = protocol  # None once the socket is closed
+        self._unsent = b""
+        self._is_waiting_to_send = False
+        self._socket = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+        self._socket.setblocking(False)
+        self._descriptor = self._socket.fileno()
+        code = self._socket.connect_ex((host, port))
+        if code not in (0, errno.EINPROGRESS):
+            self._socket.close()
+            raise OSError(code, os.strerror(code))
+        protocol.connection_made(self)
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Return the socket; nothing else is known."""
+        return self._socket if name == "socket" else default
+
+    def is_closing(self) -> bool:
+        """Return whether the socket is closed."""
+        return self._protocol is None
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Send the bytes, at once or when the connection is open. On the same host it mostly opens immediately."""
+        self._unsent += data
+        self._send()
+
+    def pause_reading(self) -> None:
+        """Leave further input to the kernel."""
+        self._loop.remove_reader(self._descriptor)
+
+    def resume_reading(self) -> None:
+        """Pass input to the protocol."""
+        self._loop.add_reader(self._descriptor, self._receive)
+
+    def abort(self) -> None:
+        """Close the socket. Idempotent."""
+        self._close(None)
+
+    def _send(self) -> None:
+        try:
+            sent_bytes = self._socket.send(self._unsent)
+        except OSError as error:
+            # During the handshake Linux answers EAGAIN, and macOS ENOTCONN. Only SO_ERROR tells why it failed there.
+            if code := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                self._close(OSError(code, os.strerror(code)))
+            elif error.errno == errno.EAGAIN or (error.errno == errno.ENOTCONN and not self.is_connected):
+                self._wait_to_send(True)
+            else:
+                self._close(error)
+            return
+        self._unsent = self._unsent[sent_bytes:]
+        self._wait_to_send(bool(self._unsent))
+        if not self.is_connected:
+            self.is_connected = True
+            self.resume_reading()
+
+    def _wait_to_send(self, is_waiting: bool) -> None:
+        if is_waiting:
+            self._loop.add_writer(self._descriptor, self._send)
+        elif self._is_waiting_to_send:
+            self._loop.remove_writer(self._descriptor)
+        self._is_waiting_to_send = is_waiting
+
+    def _receive(self) -> None:
+        try:
+            data = self._socket.recv(MAX_READ_BYTES)
+        except BlockingIOError:
+            return
+        except OSError as error:
+            self._close(error)
+            return
+        if data and self._protocol is not None:
+            self._protocol.data_received(data)
+        else:
+            self._close(None)
+
+    def _close(self, error: OSError | None) -> None:
+        protocol = self._protocol
+        if protocol is not None:
+            self._protocol = None
+            self._wait_to_send(False)
+            self.pause_reading()
+            self._socket.close()
+            protocol.connection_lost(error)

@@ -1,0 +1,134 @@
+"""Test the HTTP client on real sockets: framing, limits, kept connections and back-pressure."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from console.boundary.http_client import HttpError, HttpPool
+from console.boundary.http_connection import MAX_UNREAD_BYTES
+from console.boundary.http_request import encode_request, parse_url
+from console.observe import probe
+
+from .hostile_server import serve_bytes
+
+DEADLINE_S = 60.0
+OK = b"HTTP/1.1 200 OK\r\n"
+WHOLE = OK + b"Content-Length: 2\r\n\r\nab"
+CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
+
+
+@pytest.fixture
+async def pool():
+    pool = HttpPool()
+    yield pool
+    await pool.close()
+
+
+async def fetch(pool, url, method="GET"):
+    async with pool.stream(method, url, connect_s=DEADLINE_S, read_s=DEADLINE_S) as response:
+        return b"".join([piece async for piece in response.aiter_raw()])
+
+
+@contextlib.asynccontextmanager
+async def serve_in_turn(*responses, bytewise=False):
+    """Yield a URL, and the number of the connection of each request. The server hangs up for a response of None."""
+    waiting = list(responses)
+    writers = []
+    connection_numbers = []
+
+    async def serve(reader, writer):
+        writers.append(writer)
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, OSError):
+            while await reader.readuntil(b"\r\n\r\n"):
+                connection_numbers.append(writers.index(writer))
+                if (response := waiting.pop(0)) is None:
+                    return
+                for piece in [bytes([byte]) for byte in response] if bytewise else [response]:
+                    writer.write(piece)
+                    await asyncio.sleep(0)
+
+    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", connection_numbers
+
+
+@pytest.mark.parametrize("bytewise", [False, True])
+@pytest.mark.parametrize(
+    "response",
+    [WHOLE, CHUNKED + b"1;x=y\r\na\r\n1\r\nb\r\n0\r\nTrailer: 1\r\n\r\n", b"HTTP/1.1 100 Continue\r\n\r\n" + WHOLE],
+    ids=["length", "chunks", "interim"],
+)
+async def test_a_connection_serves_one_request_after_the_other(pool, response, bytewise):
+    async with serve_in_turn(*[response] * 4, bytewise=bytewise) as (url, connection_numbers):
+        assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
+        with contextlib.closing(probe.Connection(held=True)) as held:
+            assert [(await held.send_request(url, "/", DEADLINE_S))["status"] for _ in range(2)] == [200, 200]
+    assert connection_numbers == [0, 0, 1, 1]
+
+
+async def test_a_body_without_a_length_ends_with_its_connection(pool):
+    async with serve_bytes(OK + b"\r\nab") as address:
+        assert await fetch(pool, f"http://{address.replace('127.0.0.1', 'localhost')}") == b"ab"
+
+
+async def test_a_response_that_nobody_requested_is_not_taken_for_the_next(pool):
+    async with serve_in_turn(WHOLE + WHOLE.replace(b"ab", b"no"), WHOLE) as (url, connection_numbers):
+        assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
+    assert connection_numbers == [0, 1]
+
+
+async def test_a_read_is_repeated_once_if_its_kept_connection_ends(pool):
+    async with serve_in_turn(WHOLE, None, WHOLE, None, None) as (url, connection_numbers):
+        assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
+        with pytest.raises(HttpError, match="without sending a response"):
+            await fetch(pool, url)
+    assert connection_numbers == [0, 0, 1, 1, 2]
+
+
+async def test_a_command_is_never_repeated(pool):
+    async with serve_in_turn(WHOLE, None) as (url, connection_numbers):
+        await fetch(pool, url)
+        with pytest.raises(HttpError):
+            await fetch(pool, url, "POST")
+    assert connection_numbers == [0, 0]
+
+
+@pytest.mark.parametrize(
+    ("first", "more", "message"),
+    [
+        pytest.param(OK, b"A: b\r\n" * 100, "more than 128 headers", id="endless headers"),
+        pytest.param(OK + b"A: ", b"b" * 10_000, "bytes of headers", id="endless header"),
+        pytest.param(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 500, "bytes of headers", id="endless interim"),
+        pytest.param(CHUNKED + b"1;", b"x" * 10_000, "bytes of headers", id="endless extension"),
+        pytest.param(CHUNKED + b"0\r\nA: ", b"b" * 10_000, "bytes of headers", id="endless trailer"),
+        pytest.param(CHUNKED + b"5\r\nab", b"", "complete response", id="closed in a chunk"),
+        pytest.param(WHOLE[:-1], b"", "complete response", id="closed in the body"),
+        pytest.param(b"SSH-2.0\r\n", b"", "SSH-2.0", id="no HTTP"),
+    ],
+)
+async def test_a_broken_response_is_a_protocol_error(pool, first, more, message):
+    async with serve_bytes(first, more) as address:
+        with pytest.raises(HttpError, match=message) as raised:
+            await fetch(pool, f"http://{address}")
+    assert raised.value.name == "RemoteProtocolError"
+
+
+async def test_a_body_waits_for_its_reader(pool):
+    size = 20 * MAX_UNREAD_BYTES
+    async with (
+        serve_bytes(OK + b"\r\n" + bytes(size)) as address,
+        pool.stream("GET", f"http://{address}", connect_s=DEADLINE_S, read_s=DEADLINE_S) as response,
+    ):
+        for _ in range(200):
+            await asyncio.sleep(0)
+        sizes = [len(piece) async for piece in response.aiter_raw()]
+    assert sum(sizes) == size
+    assert max(sizes) < 3 * MAX_UNREAD_BYTES
+
+
+def test_nothing_breaks_out_of_its_line():
+    assert parse_url("http://[::1]:80/a b?c=%2F").target == "/a%20b?c=%2F"
+    with pytest.raises(ValueError, match="not a valid address"):
+        parse_url("http://host/\r\nA: b")
+    with pytest.raises(ValueError, match="header"):
+        encode_request("GET", "/", "host", [("A", "b\r\nC: d")])
