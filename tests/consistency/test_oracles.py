@@ -15,12 +15,10 @@ from console.demo.tape.virtual_session import SETTLE_S, LoopClock, run_in_virtua
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRecorder
 from console.model.consistency import CheckPhase, CheckState, Verdict
-from console.model.fault_catalogue import FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.settings import Settings
-from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec, PlantedBug
 from console.sim.physics.world import World
 from console.sim.server import SimServer
@@ -28,7 +26,7 @@ from console.storage import Database
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.timestamp_client import TimestampClient
 
-from .test_recorder import FAULT_S, TARGETS_BY_ACT, keep_advancing
+from .test_recorder import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
 
 Check = Callable[..., CheckState]
 
@@ -50,10 +48,10 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         while (await anext(states)).analysis.checked < 20:
             continue
         names = (world.pd.elections.leader,) if target == "pd-leader" else TARGETS_BY_ACT.get(act, ("tikv1",))
-        revert = ACT_BY_NAME[act](lab.advance_world(), [world.find_container(name) for name in names], 1.0)
+        revert = await stage_fault(lab, act, names)
         await asyncio.sleep(FAULT_S)
         if reverts:
-            revert()
+            await revert()
         await asyncio.sleep(2)
         if concludes:
             running.send_line(CONCLUDE_LINE)
@@ -71,9 +69,9 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("act", ["kill", *sorted((ACT_BY_NAME.keys() & FAULTS) - {"kill"})])
+@pytest.mark.parametrize("act", ["kill", *sorted(SIMULATED_FAULTS - {"kill"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
-    results = check(act).oracles
+    results = check(act, zones=count_zones(act)).oracles
     assert {result.oracle: result.violations for result in results} == dict.fromkeys(Oracle, 0), results
 
 

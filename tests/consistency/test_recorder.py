@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,9 @@ from console.demo.tape.virtual_session import (
 )
 from console.demo.tape.world_lab import WorldLab
 from console.demo.tape.world_recorder import WorldRawClient, WorldRecorder
+from console.faults.kind import InjectionSpec
+from console.faults.pd.control import CONTROL_PLANE_KINDS
+from console.faults.pd.placement import PLACEMENT_KINDS
 from console.model.consistency import (
     MIN_TESTED_OPERATIONS,
     CheckPhase,
@@ -46,15 +50,41 @@ FAULT_S = 25.0  # longer than an election
 TARGETS_BY_ACT: dict[str, tuple[str, ...]] = {
     FaultWord.QUORUM_LOSS: ("tikv1", "tikv2"),
     FaultWord.ROLLING_RESTART: ("tikv0", "tikv1", "tikv2"),
-    FaultWord.LEADER_TRANSFER: ("pd0",),
     FaultWord.CLIENT_PAUSED: ("ycsb",),
 }
+PD_KINDS = {kind.spec.kind: kind for kind in (*CONTROL_PLANE_KINDS, *PLACEMENT_KINDS)}
+SIMULATED_FAULTS = (ACT_BY_NAME.keys() & FAULTS) | PD_KINDS.keys()
 Check = Callable[..., tuple[CheckState, World]]
+
+
+def count_zones(word: str) -> int:
+    """Return the zones that a fault needs: a store has a label only in a zone."""
+    return 3 if word == FaultWord.MISSING_LABEL else 0
 
 
 async def keep_advancing(lab: WorldLab) -> None:
     while lab.advance_world():  # noqa: ASYNC110
         await asyncio.sleep(0.05)
+
+
+async def stage_fault(lab: WorldLab, word: str, names: tuple[str, ...]) -> Callable[[], Awaitable[None]]:
+    """Apply the real kind of a fault of PD, or the act of any other fault. Return its revert."""
+    if word == FaultWord.LEADER_TRANSFER:
+        names = (lab.world.pd.elections.leader,)
+    if kind := PD_KINDS.get(word):
+        instances = await lab.list_instances()
+        (target,) = (each for each in instances if each.service in names)
+        params = {param.name: param.default for param in kind.spec.params}
+        undo = await kind.plan(lab, target, InjectionSpec(lab.create_id(), params, FAULT_S, instances))
+        await kind.apply(lab, undo)
+        return partial(kind.revert, lab, undo)
+    world = lab.advance_world()
+    undo_act = ACT_BY_NAME[word](world, [world.find_container(name) for name in names], 1.0)
+
+    async def revert() -> None:
+        undo_act()
+
+    return revert
 
 
 @pytest.fixture
@@ -71,11 +101,10 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
         states = running.follow_states()
         while (await anext(states)).analysis.checked < 2 * MIN_TESTED_OPERATIONS:
             continue
-        targets = [world.find_container(name) for name in TARGETS_BY_ACT.get(act, ("tikv1",))]
-        revert = ACT_BY_NAME[act](lab.advance_world(), targets, 1.0)
+        revert = await stage_fault(lab, act, TARGETS_BY_ACT.get(act, ("tikv1",)))
         running.send_line(b"stale" if is_stale else b"fresh")
         await asyncio.sleep(FAULT_S)
-        revert()
+        await revert()
         await asyncio.sleep(2)
         running.stop()
         last = [state async for state in states][-1]
@@ -88,9 +117,9 @@ def check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted((ACT_BY_NAME.keys() & FAULTS) - {"isolate-peers"})])
+@pytest.mark.parametrize("act", [FaultWord.ISOLATE_PEERS, *sorted(SIMULATED_FAULTS - {"isolate-peers"})])
 def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
-    analysis = check(act)[0].analysis
+    analysis = check(act, zones=count_zones(act))[0].analysis
     assert (analysis.verdict, analysis.reason) == (Verdict.VALID, "")
     assert analysis.checked > MIN_TESTED_OPERATIONS
 
