@@ -170,20 +170,6 @@ def evict_leaders(world: World, targets: Sequence[SimContainer], _severity: floa
 _SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit", "merge-schedule-limit")
 
 
-def build_shuffle_act(scheduler: str) -> Act:
-    """Return the act that adds one of PD's schedulers for tests. Of these the simulator moves only leaders."""
-
-    def add_scheduler(world: World, _targets: Sequence[SimContainer], _severity: float) -> Undo:
-        world.pd.schedule.schedulers[scheduler] = 0.0
-
-        def undo() -> None:
-            del world.pd.schedule.schedulers[scheduler]
-
-        return undo
-
-    return add_scheduler
-
-
 def stop_scheduling(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
     """Set all schedule limits to 0 in the configuration; mild: temporarily, which no configuration shows."""
     part = world.pd.config.parts["schedule"]
@@ -229,20 +215,6 @@ def add_placement_conflict(world: World, _targets: Sequence[SimContainer], _seve
     def undo() -> None:
         with world.kernel.change():
             rules.pop(key, None)
-
-    return undo
-
-
-def remove_labels(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:
-    """Remove the labels of the stores in PD."""
-    metas = [world.pd.stores.metas[node.id] for node in _find_stores(world, targets)]
-    before = [(meta, meta.labels) for meta in metas]
-    for meta in metas:
-        meta.labels = {}
-
-    def undo() -> None:
-        for meta, labels in before:
-            meta.labels = labels
 
     return undo
 

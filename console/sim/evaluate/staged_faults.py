@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 
 from console.model.component import natural_sort_key
-from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord
+from console.model.vocabulary import FaultWord
 from console.sim.physics.destructive_faults import damage_raft_log, fill_snapshot_folder
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.network.netns import Rule
@@ -30,7 +30,6 @@ from .staged_changes import (
     add_placement_conflict,
     build_destructive_act,
     build_load_act,
-    build_shuffle_act,
     build_start,
     combine_undos,
     discard_result,
@@ -42,7 +41,6 @@ from .staged_changes import (
     limit_memory_tightly,
     limit_store_moves,
     lose_synced_writes,
-    remove_labels,
     skew_clock,
     slow_disk,
     stop_scheduling,
@@ -316,9 +314,7 @@ ACT_BY_NAME: dict[str, Act] = {
     FaultWord.EVICTION: evict_leaders,
     FaultWord.SCHEDULING_STOPPED: stop_scheduling,
     FaultWord.STORE_LIMIT: limit_store_moves,
-    **{word: build_shuffle_act(scheduler) for word, (scheduler, _) in SHUFFLE_SCHEDULERS.items()},
     FaultWord.PLACEMENT_CONFLICT: add_placement_conflict,
-    FaultWord.MISSING_LABEL: remove_labels,
     FaultWord.DUPLICATE_STORE: do_nothing,  # PD refuses it before it has any effect
     FaultWord.CORRUPT_RECORD: do_nothing,  # only its writer reads it
     FaultWord.LYING_DISK: lose_synced_writes,
