@@ -54,15 +54,15 @@ class RequestQueue:
 
         Returns a turn, which the caller must end with `end_turn`, or None if everybody was woken.
         """
-        mine_number = next(self._numbers)
+        number = next(self._numbers)
         turn: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiting, _Caller(due, mine_number, turn))
-        if not self._asking and self._waiting[0].turn == mine_number:
+        heapq.heappush(self._waiting, _Caller(due, number, turn))
+        if not self._asking and self._waiting[0].turn == number:
             self._wake_next()
         try:
-            return mine_number if await turn else None
+            return number if await turn else None
         except asyncio.CancelledError:
-            self.end_turn(mine_number)  # the turn may have begun at the same moment
+            self.end_turn(number)  # the turn may have begun at the same moment
             raise
 
     def end_turn(self, turn: Turn) -> None:
@@ -227,7 +227,7 @@ class Pace:
             self._delayed_until[name] = time.monotonic() + QUEUED_ANSWER_S
 
     def _is_slow(self, name: str, rtt_ms: float) -> bool:
-        """Return whether a response is slow, and slower than this process usually is: on a busy machine all are slow."""
+        """Return whether a response is slow, also for its process: on a busy machine all are slow."""
         if self._is_crowded() or time.monotonic() < self._delayed_until.get(name, 0.0):
             return False
         baseline, count = self._baseline_ms.get(name, (rtt_ms, 0))

@@ -210,66 +210,64 @@ class PdMemberProbe:
         if self._lead() in (None, self.name):
             left_out = {kind: times for kind, times in self._skips_left.items() if times}
             self._skips_left = {kind: times - 1 for kind, times in left_out.items()}
-            await self._request_all(
-                tuple(send_request for send_request in SLOW_POLLS if send_request.kind not in left_out)
-            )
+            await self._request_all(tuple(poll for poll in SLOW_POLLS if poll.kind not in left_out))
 
-    async def _request_all(self, asks: tuple[PdPoll, ...]) -> bool:
-        results = [await self._request(send_request) for send_request in asks]
+    async def _request_all(self, polls: tuple[PdPoll, ...]) -> bool:
+        results = [await self._request(poll) for poll in polls]
         return all(results)
 
-    async def _request(self, send_request: PdPoll) -> bool:
+    async def _request(self, poll: PdPoll) -> bool:
         url = self._choose_url()
         if url is None:
             return False
         began = self._clock.now()
-        method = "GET" if send_request.post is None else "POST"
-        deadline = self._clock.to_real_seconds(send_request.deadline_s)
+        method = "GET" if poll.post is None else "POST"
+        deadline = self._clock.to_real_seconds(poll.deadline_s)
         response = await self._client.request_member(
             self.name,
             url,
             method,
-            send_request.path,
-            send_request.post,
-            headers=send_request.headers,
+            poll.path,
+            poll.post,
+            headers=poll.headers,
             deadline_s=deadline,
-            count_only=send_request.counted,
+            count_only=poll.counted,
         )
-        recorded_response = reduce_response(send_request, response)
+        recorded_response = reduce_response(poll, response)
         if not response.status:
             recorded_response = await self._tls.explain(url, recorded_response)
-        if not response.status or (send_request.kind == "stores" and "body" not in recorded_response):
+        if not response.status or (poll.kind == "stores" and "body" not in recorded_response):
             self._health.report_failure(
                 f"{self.name}: {recorded_response.get('error', '')} {recorded_response.get('msg', '')}".strip()
             )
-        elif send_request.kind == "stores" and not response.ok:
+        elif poll.kind == "stores" and not response.ok:
             self._health.report_failure(response.failure)
         recorded_response["rtt_ms"] = round((self._clock.now() - began) * 1000, 1)
         if (
-            send_request.counted
+            poll.counted
             and isinstance(recorded_response.get("body"), int)
             and recorded_response["body"] >= LONG_LIST_ITEMS
         ):
-            self._skips_left[send_request.kind] = LONG_LIST_FACTOR - 1
-        self._send(send_request.kind, recorded_response)
+            self._skips_left[poll.kind] = LONG_LIST_FACTOR - 1
+        self._send(poll.kind, recorded_response)
         return "body" in recorded_response and recorded_response.get("status") == 200
 
     def _send(self, kind: str, response: dict[str, Any]) -> None:
         self._emit(Observation(self._clock.now(), self.name, kind, response))
 
 
-def reduce_response(send_request: PdPoll, response: PdResponse) -> dict[str, Any]:
+def reduce_response(poll: PdPoll, response: PdResponse) -> dict[str, Any]:
     """Return a response as a flight record holds it."""
     if response.error:
         return {
             "error": response.error,
-            "msg": f"{send_request.path}: {response.message}" if response.status else response.message,
+            "msg": f"{poll.path}: {response.message}" if response.status else response.message,
         }
-    if response.status == 404 and send_request.absent is not None:
-        return {"status": 200, "body": send_request.absent}
+    if response.status == 404 and poll.absent is not None:
+        return {"status": 200, "body": poll.absent}
     if not response.ok:
         return {"status": response.status, "body": response.text}
     try:
-        return {"status": response.status, "body": send_request.reduce(response.body)}
+        return {"status": response.status, "body": poll.reduce(response.body)}
     except (ValueError, TypeError, AttributeError, KeyError) as error:
-        return {"error": BAD_ANSWER, "msg": f"{send_request.path}: {str(error)[:200]}"}
+        return {"error": BAD_ANSWER, "msg": f"{poll.path}: {str(error)[:200]}"}

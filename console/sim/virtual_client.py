@@ -76,7 +76,7 @@ OutcomeHandler = Callable[[Outcome], None]
 
 
 class TimedRequest:
-    """A request under way. `on_end` receives its response, or the error of the phase in which it was at the deadline."""
+    """A request under way. `on_end` receives its response, or the error of its phase at the deadline."""
 
     def __init__(
         self, world: World, work: Coroutine[Any, Any, Outcome], deadline_s: float, on_end: OutcomeHandler

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.consistency import keys, recorder
 from console.consistency.config import build_config
@@ -240,7 +239,7 @@ def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
             world, actor = get_world_lab(session).world, session.resources.actor
             assert actor is not None
             if obstacle == "read-only":
-                actor.policy = replace(actor.policy, read_only="it was asked for")
+                actor.policy.read_only = "it was asked for"
             elif obstacle == "unknown load":
                 world.load.container.command = ("run", "tikv", "-P", "/workloads/mine")
             elif obstacle == "no label":

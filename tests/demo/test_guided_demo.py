@@ -20,6 +20,7 @@ from console.model.cluster_level import Level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.observation import Reach
+from console.model.session_api import RefusedError
 from console.model.view import Chapter, Mode, Timer, View
 from console.session.live import Session
 
@@ -64,7 +65,9 @@ class DemoSession:
 
     @property
     def consistency(self) -> Any:
-        return SimpleNamespace(state=None, is_running=False, start=AsyncMock(return_value="it has not consented"))
+        return SimpleNamespace(
+            state=None, is_running=False, start=AsyncMock(side_effect=RefusedError("it has not consented"))
+        )
 
     def emit(self, event: object) -> None:
         pass

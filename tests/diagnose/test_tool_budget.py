@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -101,5 +102,5 @@ async def test_a_log_is_cut_cleaned_and_redacted() -> None:
 
 def build_model_tools() -> ModelTools:
     directory = ComponentAddresses({"pd0": "http://127.0.0.1:1"})
-    directory.instances["tikv1"] = InstanceFacts.__new__(InstanceFacts)
+    directory.instances["tikv1"] = Mock(InstanceFacts)
     return ModelTools(PdClient(directory.list_members), directory, _inspect_component)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
-from msgspec.structs import replace
 
 from console.model.component import Role
 from console.model.fault import InjectionState, Outcome, Refusal

@@ -38,7 +38,7 @@ def answer(monkeypatch: pytest.MonkeyPatch) -> None:
         assert (method, path) == ("GET", "/scheduler-config/evict-slow-store-scheduler/list")
         return ANSWER
 
-    monkeypatch.setattr(pd_admin, "ask", ask)
+    monkeypatch.setattr(pd_admin, "request_pd", ask)
 
 
 @pytest.mark.usefixtures("answer")
@@ -59,7 +59,7 @@ async def test_no_such_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: Any) -> Any:
         raise EngineError("404", 404)
 
-    monkeypatch.setattr(pd_admin, "ask", refuse)
+    monkeypatch.setattr(pd_admin, "request_pd", refuse)
     assert await describe_eviction(_Lab(7), TARGET) == ""  # type: ignore[arg-type]
 
 

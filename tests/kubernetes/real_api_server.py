@@ -80,11 +80,11 @@ class RealApiServer:
         listener = await asyncio.get_running_loop().create_server(proxy, "127.0.0.1", self._proxy_port)
         self._cleanup.callback(listener.close)
         await self.start_server()
-        namespace = await self._simulated.ask("GET", "/api/v1/namespaces/tidb")
-        await self.admin.request_pd("POST", "/api/v1/namespaces", namespace)
+        namespace = await self._simulated.request("GET", "/api/v1/namespaces/tidb")
+        await self.admin.request("POST", "/api/v1/namespaces", namespace)
         for kind, resource in RESOURCE_BY_KIND.items():
             await self._define_resource(kind, resource)
-        for pod in (await self._simulated.ask("GET", PODS))["items"]:
+        for pod in (await self._simulated.request("GET", PODS))["items"]:
             await self._create_pod(pod)
         self._cleanup.callback(asyncio.create_task(self._play_chaos_mesh()).cancel)
 
@@ -128,15 +128,15 @@ class RealApiServer:
             "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}],
         }
         definition = {"metadata": {"name": f"{resource}.chaos-mesh.org"}, "spec": spec}
-        await self.admin.request_pd("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
-        await wait_until(lambda: self.admin.request_pd("GET", f"{GROUP_PATH}/{resource}"))
+        await self.admin.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+        await wait_until(lambda: self.admin.request("GET", f"{GROUP_PATH}/{resource}"))
 
     async def _create_pod(self, pod: dict[str, Any]) -> None:
         metadata = {key: pod["metadata"][key] for key in ("name", "labels")}
         volumes = [{"name": mount["name"]} for mount in pod["spec"]["containers"][0]["volumeMounts"]]
-        await self.admin.request_pd("POST", PODS, {"metadata": metadata, "spec": {**pod["spec"], "volumes": volumes}})
+        await self.admin.request("POST", PODS, {"metadata": metadata, "spec": {**pod["spec"], "volumes": volumes}})
         status = {**pod["status"], "podIP": POD_ADDRESS}
-        await self.admin.request_pd("PATCH", f"{PODS}/{metadata['name']}/status", {"status": status})
+        await self.admin.request("PATCH", f"{PODS}/{metadata['name']}/status", {"status": status})
 
     async def _ask_pod(self, request: web.BaseRequest) -> web.StreamResponse:
         path = f"{request.headers['X-Forwarded-Uri']}?{request.query_string}"
@@ -148,15 +148,15 @@ class RealApiServer:
         while True:
             await asyncio.sleep(POLL_S)
             with contextlib.suppress(PlatformError):
-                played = {o["metadata"]["name"]: o for o in (await self._simulated.ask("GET", CUTS))["items"]}
-                for real in (await self.admin.request_pd("GET", CUTS))["items"]:
+                played = {o["metadata"]["name"]: o for o in (await self._simulated.request("GET", CUTS))["items"]}
+                for real in (await self.admin.request("GET", CUTS))["items"]:
                     name = real["metadata"]["name"]
                     if name not in played:
-                        await self._simulated.ask("POST", CUTS, real)
+                        await self._simulated.request("POST", CUTS, real)
                     elif real["metadata"]["annotations"] != played[name]["metadata"]["annotations"]:
-                        await self._simulated.ask("PATCH", f"{CUTS}/{name}", {"metadata": real["metadata"]})
+                        await self._simulated.request("PATCH", f"{CUTS}/{name}", {"metadata": real["metadata"]})
                     elif real.get("status") != played[name]["status"]:
-                        await self.admin.request_pd("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
+                        await self.admin.request("PATCH", f"{CUTS}/{name}", {"status": played[name]["status"]})
 
     async def close(self) -> None:
         """End everything."""

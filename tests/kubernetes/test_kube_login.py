@@ -127,14 +127,14 @@ async def test_a_login_before_the_screen_is_kept(front: LoginServer, monkeypatch
 )
 async def test_a_wrong_plugin_is_named(front: LoginServer, script: str, fields: dict[str, str], said: str) -> None:
     with pytest.raises(PlatformError, match=said):
-        await front.open_api(front.write_plugin(script, **fields)).ask("GET", "/version")
+        await front.open_api(front.write_plugin(script, **fields)).request("GET", "/version")
 
 
 async def test_a_silent_plugin_is_ended(front: LoginServer, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("SILENT_TIMEOUT_S", "ATTENDED_TIMEOUT_S"):
         monkeypatch.setattr(credential_plugin, name, 0.1)
     with pytest.raises(PlatformError, match="gave no credentials within"):
-        await front.open_api(front.write_plugin("exec sleep 600")).ask("GET", "/version")
+        await front.open_api(front.write_plugin("exec sleep 600")).request("GET", "/version")
 
 
 PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SSO</h1>", "content_type": "text/html"}
@@ -154,7 +154,7 @@ PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SS
 async def test_a_gateway_is_named(front: LoginServer, answer: dict, said: str) -> None:
     front.answer = lambda: web.Response(**answer)
     with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{said}") as failed:
-        await front.open_api({}).ask("GET", "/version")
+        await front.open_api({}).request("GET", "/version")
     assert failed.value.retryable
     assert not failed.value.missing  # a revert would take its object for gone
 
@@ -182,10 +182,10 @@ async def test_a_proxy_is_named(front: LoginServer, scheme: str, refusal: bytes,
             await front.start_proxy(scheme, refusal) if refusal else f"{scheme}://127.0.0.1:{closed.getsockname()[1]}"
         )
         with pytest.raises(PlatformError, match=rf"^the proxy {scheme}://127.0.0.1:\d+ {said}"):
-            await front.open_api({}, {"proxy-url": proxy}).ask("GET", "/version")
+            await front.open_api({}, {"proxy-url": proxy}).request("GET", "/version")
 
 
 @pytest.mark.parametrize(("field", "value"), [("tls-server-name", "other.test"), ("certificate-authority", "cert.pem")])
 async def test_a_wrong_certificate_names_the_field(front: LoginServer, field: str, value: str) -> None:
     with pytest.raises(PlatformError, match=f"certificate is not accepted .* the kubeconfig's {field}"):
-        await front.open_api({}, {field: value}).ask("GET", "/version")
+        await front.open_api({}, {field: value}).request("GET", "/version")

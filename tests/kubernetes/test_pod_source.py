@@ -68,7 +68,7 @@ async def test_without_the_right_to_list_nodes_the_pods_are_seen(server: SimServ
 
 async def test_nodes_are_listed_once(server: SimServer) -> None:
     pods = KubePods.find(ADDRESS)
-    with mock.patch.object(pods.api, "ask", wraps=pods.api.ask) as ask:
+    with mock.patch.object(pods.api, "request", wraps=pods.api.request) as ask:
         assert await pods.list_instances() == await pods.list_instances()
     await pods.close()
     assert [call.args[1] for call in ask.call_args_list].count("/api/v1/nodes") == 1

@@ -110,13 +110,13 @@ async def test_a_dead_webhook_is_named_with_its_remedy(lab: KubeLab, kube: KubeS
 
 
 async def test_a_namespace_filter_is_named_with_its_remedy(lab: KubeLab, monkeypatch: pytest.MonkeyPatch) -> None:
-    ask, container = lab.pods.api.ask, {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
+    ask, container = lab.pods.api.request, {"env": [{"name": "ENABLE_FILTER_NAMESPACE", "value": "true"}]}
 
     async def add_controller(method: str, path: str, *body: Any, **more: Any) -> Any:
         if "/deployments/" in path:
             return {"spec": {"template": {"spec": {"containers": [container]}}}}
         return await ask(method, path, *body, **more)
 
-    monkeypatch.setattr(lab.pods.api, "ask", add_controller)
+    monkeypatch.setattr(lab.pods.api, "request", add_controller)
     (missing,) = [p for p in await check_all(lab) if p.ok is False]
     assert missing.remedy == "kubectl annotate namespace tidb chaos-mesh.org/inject=enabled"

@@ -47,8 +47,8 @@ async def real(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealAp
         environment.setenv("KUBECONFIG", str(server.kubeconfig))
         try:
             await server.start()
-            await server.admin.request_pd("POST", f"{PERMISSIONS_PATH}/roles", ROLE)
-            await server.admin.request_pd("POST", f"{PERMISSIONS_PATH}/rolebindings", BINDING)
+            await server.admin.request("POST", f"{PERMISSIONS_PATH}/roles", ROLE)
+            await server.admin.request("POST", f"{PERMISSIONS_PATH}/rolebindings", BINDING)
             await wait_for_remedies()
             yield server
         finally:
@@ -91,9 +91,9 @@ async def test_each_missing_right_is_named(real: RealApiServer) -> None:
         rules = [
             {"apiGroups": [r.group], "resources": [r.resource], "verbs": [r.verb]} for r in permissions if r != missing
         ]
-        await real.admin.request_pd("PATCH", path, {"rules": rules})
+        await real.admin.request("PATCH", path, {"rules": rules})
         await wait_for_remedies(f"resources: [{missing.resource}], verbs: [{missing.verb}]")
-    await real.admin.request_pd("PATCH", path, {"rules": ROLE["rules"]})
+    await real.admin.request("PATCH", path, {"rules": ROLE["rules"]})
     await wait_for_remedies()
 
 
@@ -103,13 +103,13 @@ async def test_a_fault_is_injected_and_reverted(real: RealApiServer, session: Se
     assert not isinstance(done, Refusal), done
     result = await session.operations.revert(done[0].id)
     assert result.outcome is Outcome.COMPLETE, result
-    assert (await real.admin.request_pd("GET", CUTS))["items"] == []
+    assert (await real.admin.request("GET", CUTS))["items"] == []
 
 
 async def test_a_version_from_before_a_restart_is_too_old(real: RealApiServer, session: Session) -> None:
     pods = session.resources.plan.instances.pods
     _, version = await pods.list_pods()
-    await real.admin.request_pd("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
+    await real.admin.request("PATCH", f"{PODS}/tikv0", {"metadata": {"labels": {"changed": "yes"}}})
     real.kill_program("kube-apiserver")
     await real.start_server()
     source = PodSource(pods, SourceSink(session.sources.directory, session.resources.clock, print, FIXED_PACE))
@@ -129,5 +129,5 @@ async def test_the_watch_outlives_the_server(real: RealApiServer, session: Sessi
     await real.start_server()
     assert await session.wait_until(lambda: session.view().cluster.sources[KUBE].ok, TIMEOUT_S)
     assert not [e.text for e in session.timeline.events if "closed the connection" in e.text]
-    await real.admin.request_pd("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
+    await real.admin.request("DELETE", f"{PODS}/tikv2", parameters={"gracePeriodSeconds": "0"})
     assert await session.wait_until(lambda: any("tikv2 exited" in e.text for e in session.timeline.events), TIMEOUT_S)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from console.tikv import pd_answers as pd
+from console.tikv import pd_responses as pd
 from tests.conftest import RECORDS
 
 SAMPLES_FILE = RECORDS / "pd-api-samples-v8.5.5.txt"

@@ -33,7 +33,7 @@ class ScratchHost(ABC):
 
     @abstractmethod
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
-        """Start all servers without data, and return the ids of their instances. It does not wait for their response."""
+        """Start all servers without data, and return the ids of their instances. It waits for none of them."""
 
     @abstractmethod
     async def destroy_servers(self, record: ScratchRecord) -> None:

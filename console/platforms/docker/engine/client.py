@@ -177,7 +177,7 @@ class Engine:
         )
 
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
-        """Return the response to `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
+        """Return `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
         return await self._call(
             f"inspect {shorten_id(container)}", lambda api: dict(api.inspect_container(container)), urgent=urgent
         )

@@ -1,4 +1,4 @@
-"""PD's responses to changes: configuration, schedulers, checkers, operators, leader, stores (docs/facts/tikv.md 1.3)."""
+"""PD's admin API: configuration, schedulers, checkers, operators, leader, stores (docs/facts/tikv.md 1.3)."""
 
 from __future__ import annotations
 
