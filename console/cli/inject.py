@@ -4,24 +4,22 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from console.faults import guard
 from console.faults.expected_effect import needs_rates
-from console.faults.watchdog_process import keep_watchdog_ready
 from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
 from console.model.own_process import pause_garbage_collection
-from console.model.platform import OpenError
+from console.model.platform import OpenError, PlatformError
 from console.model.quantity import parse_quantity
 from console.model.text import clean_line, describe_not_found
 from console.session.options import Options
-from console.storage.database import DATABASE_FILE
 
 from .argument_aliases import RenamedOption
 from .common import (
@@ -203,7 +201,7 @@ def inject(
             return _print_preview(Preview(kind, (), fault.mechanism, fault.signature, "", 0.0, "", mistake), as_json)
         raise _build_refusal_failure(mistake)
     options = build_options(**given, detached=dry_run or not stay, own=True, guest=True)
-    with nullcontext() if dry_run or options.sim else keep_watchdog_ready(options.home / DATABASE_FILE):
+    with nullcontext() if dry_run or options.sim else _keep_watchdog_ready(options):
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
         needs_session = options.sim or options.pd or options.blind or kind not in FAULTS or abort_if
@@ -220,6 +218,18 @@ def inject(
         for i in injections:
             click.echo(f"{i.id}: {i.kind} on {i.component}, {_describe_end(i)}")
     return ExitCode.OK
+
+
+def _keep_watchdog_ready(options: Options) -> AbstractContextManager[None]:
+    """Load what both this command and its watchdog need, so that it is loaded once, and then fork the watchdog."""
+    with pause_garbage_collection():
+        from console.faults import watchdog
+        from console.faults.platform import find_platform
+        from console.faults.watchdog_process import keep_watchdog_ready
+
+        with suppress(PlatformError):  # the search for the lab reports it
+            find_platform(options.wanted_address)
+    return keep_watchdog_ready(watchdog.main)
 
 
 def _describe_end(injection: Injection) -> str:

@@ -11,7 +11,6 @@ import contextlib
 import logging
 import os
 import signal
-import subprocess
 import sys
 import time
 from dataclasses import dataclass, field
@@ -37,13 +36,14 @@ from . import revert_procedure
 from .lab import Lab
 from .platform import find_platform
 from .revert_scheduler import describe_expiry, is_expired
-from .watchdog_process import LOG_NAME, open_log, read_arguments, spawn_watchdog
+from .watchdog_process import LOG_NAME, WatchdogProcess, open_log, spawn_watchdog
 
 POLL_S = 1.0
 LEASE_S = 15.0
 CONSOLE_GRACE_S = 3.0  # a living console reverts its own injections; the watchdog steps in this much later
 MAX_IDLE_S = 10.0  # the watchdog exits after this time without live injections
 START_TIMEOUT_S = 30.0  # Python takes 10 s to start on a machine that a fault or its users keep busy
+START_POLL_S = 0.02
 CHECK_INTERVAL_S = 5.0  # between two checks of a reverted fault whose call may still take effect
 GIVE_UP_S = 1800.0  # an engine that is away this long after the last expiry will not come back by itself
 _log = logging.getLogger("chaos-console.watchdog")
@@ -212,7 +212,7 @@ async def _revert_due(state: WatchdogState, reasons: dict[str, str]) -> int:
 async def ensure_watchdog_running(db: Database, database: Path, address: str, project: str, lab: str) -> None:
     """Wait until a watchdog runs for this lab, and start one if necessary. Raises OSError if none starts."""
     deadline = time.monotonic() + START_TIMEOUT_S
-    process: subprocess.Popen[bytes] | None = None
+    process: WatchdogProcess | None = None
     log = database.with_name(LOG_NAME)
     while True:
         current_watchdog = await find_holder(db, lab, WATCHDOG_LEASE)
@@ -224,17 +224,17 @@ async def ensure_watchdog_running(db: Database, database: Path, address: str, pr
             raise OSError(f"the watchdog did not start within {START_TIMEOUT_S:g} s; see {log}")
         if process is None or process.returncode == 0:  # it gave way to another one, which was about to end
             process = await asyncio.to_thread(spawn_watchdog, database, address, project, lab)
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(START_POLL_S)
 
 
-def main() -> None:
+def main(words: list[str]) -> None:
     """Run the watchdog process until nothing is left to revert."""
     import argparse
 
     parser = argparse.ArgumentParser(prog="chaos-console watchdog")
     for name in ("--database", "--docker-host", "--project", "--lab"):
         parser.add_argument(name, required=True)
-    arguments = parser.parse_args(read_arguments())
+    arguments = parser.parse_args(words)
     os.dup2(open_log(Path(arguments.database)), sys.stderr.fileno())  # one that stood by began without a log
     logging.basicConfig(format="%(asctime)s %(message)s", level=logging.WARNING)
     _log.setLevel(logging.INFO)
@@ -265,4 +265,4 @@ def _load_settings() -> Settings:
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:])

@@ -1,55 +1,95 @@
-"""The start of a watchdog's process. This module loads in no time, so that a command can start one before all else."""
+"""The start of a watchdog's process: as a new interpreter, or as a fork of the command that needs it."""
 
 from __future__ import annotations
 
 import json
+import logging
 import os
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+import threading
+import traceback
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NoReturn
 
 from console.model.data_folder import refuse_link
 from console.model.own_process import build_own_command, build_own_environment
 
 LOG_NAME = "watchdog.log"
-_spare_watchdogs: list[subprocess.Popen[bytes]] = []
+MODULE = "console.faults.watchdog"
+WatchdogMain = Callable[[list[str]], None]
 
 
-def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> subprocess.Popen[bytes]:
-    """Start a watchdog for this lab, or give the lab to the one that stands by. Raises OSError."""
+class ForkedWatchdog:
+    """A fork of this process that waits for the arguments of a watchdog. It ends if the pipe closes without any."""
+
+    def __init__(self, main: WatchdogMain) -> None:
+        read_end, write_end = os.pipe()
+        self.pid = os.fork()
+        if self.pid == 0:
+            _run_forked(main, read_end)
+        os.close(read_end)
+        self.pipe = os.fdopen(write_end, "w")
+        self.returncode: int | None = None
+
+    def poll(self) -> int | None:
+        """Return the exit code, or None while the process runs."""
+        if self.returncode is None:
+            pid, status = os.waitpid(self.pid, os.WNOHANG)
+            if pid:
+                self.returncode = os.waitstatus_to_exitcode(status)
+        return self.returncode
+
+
+WatchdogProcess = subprocess.Popen[bytes] | ForkedWatchdog
+_standby: list[ForkedWatchdog] = []
+
+
+def spawn_watchdog(database: Path, address: str, project: str, lab: str) -> WatchdogProcess:
+    """Start a watchdog for this lab, or give the lab to the one that stands by. Raises OSError.
+
+    The process has its own session and no terminal, so that it outlives this one.
+    """
     arguments = ["--database", str(database), "--docker-host", address, "--project", project, "--lab", lab]
     with open(open_log(database), "ab") as log:
-        if _spare_watchdogs and (process := _spare_watchdogs.pop()).stdin is not None:
-            with suppress(BrokenPipeError):  # it has failed; the next one writes the reason into the log
-                with process.stdin:
-                    process.stdin.write(json.dumps(arguments).encode())
-                return process
-        return _start_process(arguments, subprocess.DEVNULL, log.fileno())
+        if _standby:
+            forked = _standby.pop()
+            with suppress(BrokenPipeError):  # it was killed, so a new interpreter takes its place
+                with forked.pipe:
+                    json.dump(arguments, forked.pipe)
+                return forked
+        return subprocess.Popen(
+            build_own_command(MODULE, *arguments),
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,
+            cwd="/",
+            env=build_own_environment(),
+        )
 
 
 @contextmanager
-def keep_watchdog_ready(database: Path) -> Iterator[None]:
-    """Start a watchdog before its lab is known, and end it if it has none at the end of the block. Raises OSError.
+def keep_watchdog_ready(main: WatchdogMain) -> Iterator[None]:
+    """Fork a watchdog before its lab is known, and end it if it has none at the end of the block. Raises OSError.
 
-    No fault is applied before its watchdog runs, and Python needs seconds to load one on a busy machine. This way it
-    loads while the command itself does.
+    No fault is applied before its watchdog runs. A fork has all modules of this process, which a new interpreter would
+    load again. A process with threads cannot be forked safely, and on macOS none can: there `spawn_watchdog` starts a
+    new interpreter.
     """
-    process = _start_process(["--database", str(database)], subprocess.PIPE, subprocess.DEVNULL)
-    _spare_watchdogs.append(process)
+    if sys.platform == "linux" and threading.active_count() == 1:
+        _standby.append(ForkedWatchdog(main))
     try:
         yield
     finally:
-        if process in _spare_watchdogs:
-            _spare_watchdogs.remove(process)
-            with process:
-                process.kill()
-
-
-def read_arguments() -> list[str]:
-    """Return the arguments of this watchdog. One that stands by waits for them, and gets none if its command dies."""
-    return sys.argv[1:] if "--lab" in sys.argv else list(json.loads(sys.stdin.read() or "[]"))
+        if _standby:
+            forked = _standby.pop()
+            forked.pipe.close()
+            os.kill(forked.pid, signal.SIGKILL)
+            os.waitpid(forked.pid, 0)
 
 
 def open_log(database: Path) -> int:
@@ -57,14 +97,34 @@ def open_log(database: Path) -> int:
     return os.open(refuse_link(database.with_name(LOG_NAME)), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
 
-def _start_process(arguments: list[str], stdin: int, output: int) -> subprocess.Popen[bytes]:
-    """Start the process in its own session, without a terminal, so that it outlives this one."""
-    return subprocess.Popen(
-        build_own_command("console.faults.watchdog", *arguments),
-        stdin=stdin,
-        stdout=output,
-        stderr=output,
-        start_new_session=True,
-        cwd="/",
-        env=build_own_environment(),
-    )
+def _run_forked(main: WatchdogMain, pipe: int) -> NoReturn:
+    """Run a watchdog in the forked process. It never returns to the code of its parent."""
+    code = 1
+    try:
+        from setproctitle import setproctitle
+
+        setproctitle(MODULE)  # under its parent's name it would be ended with it, as by `killall chaos-console`
+        _detach(pipe)
+        if arguments := json.loads(sys.stdin.read() or "[]"):
+            setproctitle(" ".join((MODULE, *arguments)))
+            main(arguments)
+        code = 0
+    except Exception:  # noqa: BLE001 - the log gets what the interpreter would print
+        traceback.print_exc()
+    finally:
+        os._exit(code)
+
+
+def _detach(pipe: int) -> None:
+    """Give up the parent's session, folder, log and open files, and make the pipe the standard input."""
+    os.setsid()
+    os.environ.update(build_own_environment())
+    os.chdir("/")
+    logging.basicConfig(force=True, handlers=[])
+    os.dup2(pipe, 0)
+    null_fd = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(null_fd, 1)
+    os.dup2(null_fd, 2)
+    os.closerange(3, max(int(name) for name in os.listdir("/proc/self/fd")) + 1)
+    sys.stdin = os.fdopen(0)
+    sys.stdout = sys.stderr = os.fdopen(2, "w", buffering=1)

@@ -45,8 +45,8 @@ def kill_watchdog(database: Path, number: int = signal.SIGKILL) -> bool:
     return pid is not None
 
 
-def _read_command_line(pid: int) -> list[bytes]:
+def _read_command_line(pid: int) -> bytes:
     try:
-        return Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
-        return []
+        return b""

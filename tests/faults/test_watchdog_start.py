@@ -6,8 +6,11 @@ import asyncio
 import os
 import subprocess
 import sys
+import time
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from console.faults import watchdog, watchdog_process
@@ -50,29 +53,52 @@ async def test_one_that_fails_is_an_error_at_once(tmp_path: Path, monkeypatch: p
     await db.close()
 
 
-@pytest.mark.thorough
-async def test_one_that_stands_by_takes_the_lab(tmp_path: Path) -> None:
-    db = await Database.open(tmp_path / "console.db")
-    with watchdog_process.keep_watchdog_ready(db.path):
-        (process,) = watchdog_process._spare_watchdogs
-        await _ensure_running(db)
+FORKING_COMMAND = """
+import asyncio, os, sys
+from pathlib import Path
+from console.faults import watchdog, watchdog_process
+from console.storage import Database
+
+async def hand_over():
+    db = await Database.open(Path(sys.argv[1]))
+    await watchdog.ensure_watchdog_running(db, db.path, "unix:///nowhere", "lab", "lab")
     await db.close()
-    assert find_watchdog(db.path) == process.pid
-    assert os.readlink(f"/proc/{process.pid}/fd/2") == str(tmp_path / "watchdog.log")
-    process.terminate()
-    assert process.wait() == 0
+
+with watchdog_process.keep_watchdog_ready(watchdog.main):
+    print(watchdog_process._standby[0].pid, flush=True)
+    if "hand over" in sys.argv:
+        asyncio.run(hand_over())
+    if "die" in sys.argv:
+        os.killpg(0, 9)
+"""
 
 
-def test_one_that_gets_no_lab_is_ended(tmp_path: Path) -> None:
-    with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
-        (process,) = watchdog_process._spare_watchdogs
-    assert process.returncode is not None
+def fork_watchdog(database: Path, *steps: str) -> int:
+    """Run a command that forks a watchdog until its output ends, and return the watchdog's pid."""
+    command = [sys.executable, "-c", FORKING_COMMAND, str(database), *steps]
+    return int(subprocess.run(command, stdout=subprocess.PIPE, start_new_session=True, check=False).stdout)
+
+
+def wait_until_ended(pid: int) -> None:
+    with suppress(psutil.NoSuchProcess):
+        while psutil.Process(pid).status() != psutil.STATUS_ZOMBIE:
+            time.sleep(0.05)
 
 
 @pytest.mark.thorough
-def test_one_whose_command_dies_ends_by_itself(tmp_path: Path) -> None:
-    with watchdog_process.keep_watchdog_ready(tmp_path / "console.db"):
-        (process,) = watchdog_process._spare_watchdogs
-        process.stdin.close()
-        assert process.wait() == 2
-    assert not (tmp_path / "console.db").exists()
+@pytest.mark.skipif(sys.platform != "linux", reason="a watchdog is forked only on Linux")
+class TestForkedWatchdog:
+    def test_watchdog_outlives_the_killed_process_group(self, tmp_path: Path) -> None:
+        pid = fork_watchdog(tmp_path / "console.db", "hand over", "die")
+        process = psutil.Process(pid)
+        assert find_watchdog(tmp_path / "console.db") == pid
+        assert (process.cmdline()[0], process.cwd(), os.getsid(pid)) == (watchdog_process.MODULE, "/", pid)
+        assert os.readlink(f"/proc/{pid}/fd/2") == str(tmp_path / "watchdog.log")
+        process.terminate()
+        wait_until_ended(pid)
+        assert (tmp_path / "watchdog.log").read_text() == ""
+
+    @pytest.mark.parametrize("steps", [(), ("die",)])
+    def test_watchdog_without_a_lab_ends(self, tmp_path: Path, steps: tuple[str, ...]) -> None:
+        wait_until_ended(fork_watchdog(tmp_path / "console.db", *steps))
+        assert not (tmp_path / "console.db").exists()
