@@ -62,7 +62,7 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
 
         session = await open_session(options)
         install_experiments(session, options.home, lambda ended: send_run_report(ended, options))
-        await session.start()
+        await session.start(draws_first=True)
         return session
 
     return show_console(

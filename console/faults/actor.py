@@ -51,6 +51,8 @@ class Actor(LabControl):
         super().__init__(lab, db, policy)
         self._before_first = before_first
         self.renew_lease: Callable[[], Awaitable[None]] | None = None  # set by a console that holds the lab's lease
+        self.is_ready = asyncio.Event()  # injections wait while a console that starts has cleared it
+        self.is_ready.set()
         self._planner = InjectionPlanner(self)
         self._applier = Applier(lab, self.registry, clock)
         self._scheduler = RevertScheduler(lab, self.registry, self._record_revert, pace, policy.owner)
@@ -99,6 +101,7 @@ class Actor(LabControl):
         def is_halted() -> bool:
             return kill_switch_count != self._kill_switch_count
 
+        await self.is_ready.wait()
         async with self._inject_lock:
             deadline = asyncio.get_running_loop().time() + fresh_data_timeout_s
             plan = await self._planner.plan(request, read_cluster)

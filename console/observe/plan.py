@@ -142,6 +142,17 @@ class Sources:
 
     def start(self) -> None:
         """Begin to observe."""
+        self.start_cluster()
+        self.start_load_log()
+
+    def start_load_log(self) -> None:
+        """Begin to read the output of the cluster's load generator."""
+        if self._plan.instances is not None:
+            load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
+            self._tasks.start("ycsb", load.run())
+
+    def start_cluster(self) -> None:
+        """Begin to observe the platform and the servers."""
         self._tasks.start("tick", self._emit_ticks())
         self._tasks.start("host", HostSource(self._clock, self._emit).run())
         self._tasks.start("join", self._start_probes())
@@ -151,8 +162,6 @@ class Sources:
             self._crash_log = CrashLogSource(read, self.directory.instances, self._clock, self._emit)
             sink = SourceSink(self.directory, self._clock, self._crash_log.pass_on, self._pace)
             self._tasks.start("containers", self._plan.instances.observe(sink))
-            load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
-            self._tasks.start("ycsb", load.run())
         else:
             self._tasks.start("stores", self._find_status_ports(Role.STORE))
             self._tasks.start("sql ports", self._find_status_ports(Role.TIDB))

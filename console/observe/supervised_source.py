@@ -126,6 +126,11 @@ class Tasks:
         task = self._tasks.get(name)
         return task is not None and not task.done()
 
+    async def wait(self, *names: str) -> None:
+        """Wait until none of these tasks runs."""
+        if tasks := [self._tasks[name] for name in names if name in self]:
+            await asyncio.wait(tasks)
+
     async def stop(self, name: str) -> None:
         """Cancel a task and wait for its end. Raises the error with which it ended."""
         task = self._tasks.pop(name, None)

@@ -135,8 +135,7 @@ class LabSupervisor:
             session.emit(Noted(session.now(), "console", text, "warn"))
 
     async def keep_sweeping(self, session: SupervisedSession) -> None:
-        """Sweep once, then only for this console's helper containers every 30 s, at the cost of one engine call."""
-        await self.sweep_leftovers(session)
+        """Sweep for this console's helper containers every 30 s, at the cost of one engine call."""
         lab = self._actor.lab
         while self._has_lease:
             await asyncio.sleep(SWEEP_EVERY_S)

@@ -18,6 +18,7 @@ from console.model.crash import Crash
 from console.model.fault import Injection, Revert
 from console.model.incident import Incident
 from console.model.observation import Observation
+from console.model.own_process import BEAT_S
 from console.model.platform import PlatformError
 from console.model.private_text import hide_private
 from console.model.session_api import AdvisorApi, Demo, SessionApi
@@ -51,6 +52,7 @@ from .watch_log import WatchLog
 
 YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
 MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
+FIRST_PICTURE_TIMEOUT_S = 1.0  # a cluster whose PD is silent is shown without its leader
 MAX_MARKS = 60
 CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
 
@@ -97,13 +99,37 @@ class Session:
 
     # -- start and close ----------------------------------------------------------------------------------------------
 
-    async def start(self) -> None:
-        """Revert what a crashed console left, then begin to observe."""
+    async def start(self, *, draws_first: bool = False) -> None:
+        """Revert what a crashed console left, then begin to observe.
+
+        Args:
+            draws_first: A screen waits for the cluster. All that its first picture does not need begins after it, and
+                no fault is injected before the preflight and the sweep have ended.
+        """
         self.operations.list_faults()
         if self.resources.supervisor is not None:
             await self.resources.supervisor.revert_leftovers(self)
             self.tasks.start("supervisor", self.resources.supervisor.run(self))
-        self.sources.start()
+        self.sources.start_cluster()
+        if not draws_first:
+            self._start_background_tasks()
+            return
+        if self.resources.actor is not None:
+            self.resources.actor.is_ready.clear()
+        self.tasks.start("start", self._start_after_first_picture())
+
+    async def _start_after_first_picture(self) -> None:
+        try:
+            await self.wait_until(lambda: self.cluster.leader is not None, FIRST_PICTURE_TIMEOUT_S)
+            await asyncio.sleep(BEAT_S)  # the screen draws meanwhile
+            self._start_background_tasks()
+            await self.tasks.wait("preflight", "first sweep")
+        finally:
+            if self.resources.actor is not None:
+                self.resources.actor.is_ready.set()
+
+    def _start_background_tasks(self) -> None:
+        self.sources.start_load_log()
         if not self.resources.is_short:
             self.tasks.start("reads", self.reading.run())
         if self.resources.actor is not None and not self.resources.embedded:
@@ -121,6 +147,7 @@ class Session:
             self.tasks.start("unsent alerts", self.unsent_alerts.run())
             self.tasks.start("watch log", WatchLog(self.resources, self.lookups.tickets.lab).run())
         if self.resources.supervisor is not None and not self.resources.embedded:
+            self.tasks.start("first sweep", self.resources.supervisor.sweep_leftovers(self))
             self.tasks.start("sweep", self.resources.supervisor.keep_sweeping(self))
 
     def emit(self, event: SessionEvent) -> None:

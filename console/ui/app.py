@@ -40,6 +40,7 @@ from .view_feed import CHECK_PERIOD_S, FIRST_CHECK_PERIOD_S, FIRST_CHECKS, ViewF
 
 SessionConnector = Callable[[], Awaitable[SessionApi]]
 LOG = logging.getLogger(__name__)
+PRELOAD_DELAY_S = 1.0  # the first picture of the cluster comes first
 # The screens that open by name, each imported on first use, so that the first paint waits for none. Textual's own
 # `SCREENS` would keep one instance of each, and these start anew each time they open.
 CORE_SCREENS = {
@@ -175,7 +176,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.tick()
         self.run_worker(self._poll_feed(), name="feed", group="feed", exclusive=True)
         self.current.refresh_chrome()
-        self.call_after_refresh(self.operator.preload_revert_dialog)
+        self.set_timer(PRELOAD_DELAY_S, self.operator.preload_revert_dialog)
         if self.operator.kill_requested:
             self.operator.pull_kill_switch()
 
