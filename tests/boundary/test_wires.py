@@ -13,7 +13,8 @@ from console.observe.clock import Clock
 from console.observe.supervised_source import SourceError
 from console.observe.tikv_metrics import StoreMetricsSource
 from console.platforms.docker.engine import Engine, EngineEndpoint, EngineError
-from console.platforms.docker.engine.response_caps import collect_output, split_lines
+from console.platforms.docker.engine.output_streams import LineSplitter
+from console.platforms.docker.engine.response_caps import collect_output
 from console.tikv.http_connections import HttpConnections
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import NO_TLS
@@ -70,7 +71,7 @@ async def test_an_error_keeps_the_name_of_a_container_whole(container: str, name
         await engine.close()
 
 
-async def test_an_answer_of_the_engine_that_trickles_in_is_given_up_by_its_thread_too() -> None:
+async def test_an_answer_of_the_engine_that_trickles_in_is_given_up() -> None:
     async with serve_bytes(ENDLESS_JSON, b" ", 0.01) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=0.3)
         with pytest.raises(EngineError, match=r"within 0.3 s|more than 0.3 s"):
@@ -109,9 +110,9 @@ async def test_an_answer_shorter_than_it_says_on_a_held_connection() -> None:
 
 
 def test_a_stream_gives_whole_lines_and_the_beginning_of_one_without_end() -> None:
-    assert list(split_lines([b"ab", b"c\nd", b"\n", b"x" * 50, b"y" * 50, b"z\nlast\nrest"], 10)) == [
-        b"abc", b"d", b"x" * 10, b"last",
-    ]  # fmt: skip
+    splitter = LineSplitter(10)
+    pieces = [b"ab", b"c\nd", b"\n", b"x" * 50, b"y" * 50, b"z\nlast\nrest"]
+    assert [line for piece in pieces for line in splitter.split(piece)] == [b"abc", b"d", b"x" * 10, b"last"]
 
 
 def test_what_a_command_prints_without_end_is_given_up() -> None:

@@ -24,7 +24,19 @@ OWN_BY_COMMAND = {
     "revert": {*OWN_BASE, "storage", "tikv", "consistency"},
     "status": {*OWN_BASE, "storage", "tikv", "cluster", "consistency", "own_load", "detect", "diagnose", "experiments"},
 }
-HEAVY_LIBRARIES = {"textual", "rich", "httpx", "anthropic", "grpclib", "google", "yaml", "paramiko", "chaoslib"}
+HEAVY_LIBRARIES = {
+    "textual",
+    "rich",
+    "httpx",
+    "anthropic",
+    "grpclib",
+    "google",
+    "yaml",
+    "paramiko",
+    "chaoslib",
+    "aiohttp",
+}
+DOCKER_SDK = {"docker", "requests", "urllib3"}  # `revert` needs it for the helpers that look for leftovers
 
 
 @pytest.mark.thorough
@@ -36,5 +48,7 @@ def test_the_short_commands_load_only_what_they_need(tmp_path: Path) -> None:
             code, modules = json.loads(done.stdout.splitlines()[-1])
             assert code in (0, 1), done.stderr
             assert {name.split(".")[1] for name in modules if name.startswith("console.")} <= allowed, words
-            assert not {name.split(".")[0] for name in modules} & HEAVY_LIBRARIES, words
+            libraries = {name.split(".")[0] for name in modules}
+            assert not libraries & HEAVY_LIBRARIES, words
+            assert words == "revert" or not libraries & DOCKER_SDK, words
             assert ("console.session.live" in modules) == (words == "status")

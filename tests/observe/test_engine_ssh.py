@@ -91,6 +91,7 @@ async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
         store = next(c for c in containers if c["Names"] == ["/tikvlab-tikv1-1"])
         await engine.pause(str(store["Id"]))
         assert (await engine.inspect(str(store["Id"])))["State"]["Paused"]
+        await engine.remove("nothing")  # a command of the SDK
     finally:
         await engine.close()
 

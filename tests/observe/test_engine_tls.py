@@ -79,6 +79,7 @@ async def test_the_context_s_own_ca_counts_whatever_the_environment_names(
         try:
             assert (await engine.read_version())["ApiVersion"] == "1.52"
             assert len(await engine.list_containers()) == 7
+            await engine.remove("nothing")  # a command of the SDK
         finally:
             await engine.close()
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
@@ -15,12 +13,12 @@ def build_engine(refusals: list[str], calls: list[str]) -> Engine:
     """Build an engine that refuses its first calls with these texts."""
     engine = Engine(find_endpoint("unix:///nowhere"))
 
-    async def answer(what: str, *_: Any, **__: Any) -> None:
-        calls.append(what)
+    async def answer(command: str, container: str) -> None:
+        calls.append(f"{command} {container}")
         if refusals:
             raise EngineError(refusals.pop(0))
 
-    engine._call = answer  # type: ignore[method-assign]
+    engine._send_command = answer  # type: ignore[method-assign]
     return engine
 
 

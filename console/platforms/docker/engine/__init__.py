@@ -1,4 +1,4 @@
-"""The Docker engine: an async facade over the docker SDK, and the meaning of the engine's responses."""
+"""The Docker engine: an async facade over its API, and the meaning of the engine's responses."""
 
 from console.observe.instance_facts import InstanceFacts
 

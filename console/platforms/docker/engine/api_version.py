@@ -37,6 +37,11 @@ def choose_version(version_response: Mapping[str, Any]) -> str:
     return _format_version(max(min(newest, NEWEST_TESTED_API), min_version or OLDEST_API))
 
 
+def is_at_least(version: str, least: str) -> bool:
+    """Return whether a version is known, and as new as another one."""
+    return (_parse_version(version) or (0, 0)) >= (_parse_version(least) or OLDEST_API)
+
+
 def _format_engine_name(version_response: Mapping[str, Any]) -> str:
     return str(version_response.get("Version") or "of unknown version")[:40]
 

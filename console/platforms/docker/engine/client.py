@@ -1,38 +1,45 @@
-"""The Docker engine behind one async facade: every call has a deadline, and those of the SDK run in threads.
+"""The Docker engine behind one async facade: every call has a deadline.
 
-Only this package imports the docker SDK, and only on first use. The shapes follow the Docker Engine API 1.41 to 1.44;
-`api_version.py` chooses the version together with the engine.
+Reads, and the commands without a body that begin and end most faults, are sent by the console's own HTTP client. The
+other commands run in threads of the docker SDK, which only this package imports, and only on first use. The shapes
+follow the Docker Engine API 1.41 to 1.44; `api_version.py` chooses the version together with the engine.
 """
 
 from __future__ import annotations
 
 import asyncio
+import importlib
+import json
 import logging
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
+from urllib.parse import quote
 
-from console.boundary import caps, json_text
-from console.boundary.http_body import PLAIN_ONLY
+from console.boundary import caps, http_body, json_text
+from console.boundary.http_client import HttpError, Response
 
-from .api_version import choose_version
-from .daemon_threads import iterate_in_thread, run_in_thread
+from .api_version import choose_version, is_at_least
+from .connections import EngineConnections
+from .daemon_threads import run_in_thread
 from .endpoint import EngineEndpoint
 from .errors import EngineError, describe_engine_error, shorten_id
-from .local_statistics import NO_SAMPLE_STATUSES, LocalStatistics
-from .response_caps import build_response_hook, collect_output, split_lines
+from .output_streams import FrameDecoder, LineSplitter
+from .response_caps import build_response_hook, collect_output
 
 if TYPE_CHECKING:
     import docker
 
 T = TypeVar("T")
 LOG = logging.getLogger(__name__)
-_READ_CALLS = ("inspect ", "network ")
-PLACEHOLDER_VERSION = "1.24"  # the oldest version that the SDK accepts; it is never sent
+Query = Mapping[str, str | int]
+NO_QUERY: Query = {}
+NO_SAMPLE_STATUSES = (404, 409)  # the container is gone, or does not run
 ONE_SHOT_API = "1.41"
 PROMPT_STATS_API = "1.44"
+SAMPLE_S = 2.0  # an old engine waits for up to two rounds of its collector
 BUILD_TIMEOUT_S = 900.0
 EXECUTE_TIMEOUT_S = 10.0
 EXIT_CODE_TIMEOUT_S = 2.0
@@ -58,37 +65,114 @@ class Engine:
         self._api_version = ""
         self._is_podman: bool | None = None  # until it was asked
         self._lock = threading.Lock()
-        self._streams: set[threading.Event] = set()
-        is_local = where.url.startswith("unix:///")
-        self._statistics = LocalStatistics(where.url.removeprefix("unix://")) if is_local else None
+        self._connections = EngineConnections(where)
+        self._commands: set[asyncio.Task[None]] = set()
 
     # -- plumbing ---------------------------------------------------------------------------------------------------
 
+    @contextmanager
+    def _explain_failure(self, what: str, deadline_s: float) -> Iterator[None]:
+        """Raise each failure of a request as an EngineError that names the request."""
+        if self._closed:
+            raise EngineError(f"the engine connection is closed: {what}")
+        try:
+            yield
+        except EngineError as error:
+            raise EngineError(f"{what}: {error}", error.status, retryable=error.retryable) from error
+        except TimeoutError as error:
+            raise self._build_timeout(what, deadline_s) from error
+        except (HttpError, OSError) as error:
+            raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", retryable=True) from error
+        except caps.ExcessError as error:
+            raise EngineError(f"{what}: an answer of {error}") from error
+        except (ValueError, TypeError, LookupError, AttributeError) as error:
+            raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
+
+    def _build_timeout(self, what: str, deadline_s: float) -> EngineError:
+        return EngineError(f"{self.where.label} did not answer within {deadline_s:g} s: {what}", retryable=True)
+
+    async def _get_api_version(self) -> str:
+        """Return the chosen API version; the first call asks the engine for it."""
+        if not self._api_version:
+            await self._fetch_version()
+        return self._api_version
+
+    async def _fetch_version(self) -> dict[str, Any]:
+        async with self._connections.stream("GET", "/version", NO_QUERY, self.deadline_s) as response:
+            version = dict(await _read_json(response))
+        self._api_version = self._api_version or choose_version(version)
+        self._is_podman = any("podman" in str(c.get("Name", "")).lower() for c in version.get("Components") or [])
+        return version
+
+    @asynccontextmanager
+    async def _request(
+        self,
+        what: str,
+        method: str,
+        path: str,
+        query: Query = NO_QUERY,
+        *,
+        deadline_s: float | None = None,
+        urgent: bool = False,
+    ) -> AsyncIterator[Response]:
+        """Yield a successful response. The deadline and the wording of errors also hold for the caller's block."""
+        deadline = deadline_s or self.deadline_s
+        with self._explain_failure(what, deadline):
+            async with asyncio.timeout(deadline), self._urgent if urgent else self._reading:
+                version = await self._get_api_version()
+                async with self._connections.stream(method, f"/v{version}{path}", query, deadline) as response:
+                    yield response
+
+    async def _read_object(
+        self, what: str, path: str, query: Query = NO_QUERY, *, deadline_s: float | None = None, urgent: bool = False
+    ) -> dict[str, Any]:
+        async with self._request(what, "GET", path, query, deadline_s=deadline_s, urgent=urgent) as response:
+            return dict(await _read_json(response))
+
+    async def _send_command(
+        self, command: str, container: str, query: Query = NO_QUERY, *, deadline_s: float | None = None
+    ) -> None:
+        """Send a command without a body. It outlives a cancelled caller: an engine may drop it if its client leaves."""
+        what = f"{command} {shorten_id(container)}"
+        path = _build_path(container, command)
+
+        async def send() -> None:
+            async with self._request(what, "POST", path, query, deadline_s=deadline_s, urgent=True) as response:
+                await http_body.read_body(response, caps.ENGINE_RESPONSE)
+
+        LOG.info("engine: %s", what)
+        task = asyncio.create_task(send(), name=f"engine-{what}")
+        self._commands.add(task)
+        task.add_done_callback(self._forget_command)
+        await asyncio.wait({task})
+        task.result()
+
+    def _forget_command(self, task: asyncio.Task[None]) -> None:
+        self._commands.discard(task)
+        if not task.cancelled():
+            task.exception()  # asyncio logs the failure of a task that nobody has looked at
+
     def _connect(self, timeout: float) -> docker.APIClient:
-        """Return a client for the chosen API version; the first client asks the engine for it. Blocks."""
-        from .sdk import TlsAdapter, docker, load_ssh_support
+        """Return a client of the SDK for the chosen API version. Blocks."""
+        from .sdk import TlsAdapter, TLSConfig, docker, load_ssh_support
 
         behind_ssh = self.where.url.startswith("ssh://")
         if behind_ssh:
             load_ssh_support()
-        # Before a version is chosen, only `GET /version` is called, which needs none.
         client = docker.APIClient(
             base_url=self.where.url,
-            version=self._api_version or PLACEHOLDER_VERSION,
+            version=self._api_version,
             timeout=timeout,
-            tls=self.where.tls or False,
+            tls=TLSConfig(verify=self.where.tls.verify) if self.where.tls else False,
             use_ssh_client=behind_ssh,
             num_pools=40,
             max_pool_size=40,
         )
         client.hooks["response"].append(build_response_hook(timeout))
-        client.headers.update(PLAIN_ONLY)
+        client.headers.update(http_body.PLAIN_ONLY)
         client.trust_env = False  # the environment's proxies are not for the engine
         if self.where.tls:
-            client.mount("https://", TlsAdapter(client.verify, client.cert))
-        if not self._api_version:
-            self._api_version = choose_version(client.version(api_version=False))
-            client._version = self._api_version  # the SDK has no public way to set the version later
+            client.mount("https://", TlsAdapter(self.where.tls.build_context()))
         return client
 
     def _get_client(self, deadline_s: float) -> docker.APIClient:
@@ -100,18 +184,19 @@ class Engine:
     async def _call(
         self, what: str, work: Callable[[docker.APIClient], T], *, deadline_s: float | None = None, urgent: bool = False
     ) -> T:
+        """Return the result of a call of the SDK. The time for loading the SDK does not count against the deadline."""
         deadline = deadline_s or self.deadline_s
-        if self._closed:
-            raise EngineError(f"the engine connection is closed: {what}")
-        if urgent and not what.startswith(_READ_CALLS):  # changes are logged, together with the intent behind them
+        if not self._clients:
+            await run_in_thread("engine-sdk", lambda: importlib.import_module(".sdk", __package__))
+        if urgent:  # changes are logged, together with the intent behind them
             LOG.info("engine: %s", what)
         try:
             async with asyncio.timeout(deadline), self._urgent if urgent else self._reading:
+                with self._explain_failure(what, deadline):
+                    await self._get_api_version()
                 return await run_in_thread(f"engine-{what}", lambda: self._run_guarded(what, work, deadline))
         except TimeoutError as error:
-            raise EngineError(
-                f"{self.where.label} did not answer within {deadline:g} s: {what}", retryable=True
-            ) from error
+            raise self._build_timeout(what, deadline) from error
 
     def _run_guarded(self, what: str, work: Callable[[docker.APIClient], T], deadline: float) -> T:
         import requests
@@ -131,31 +216,29 @@ class Engine:
             raise EngineError(f"{what}: the engine gave an unexpected answer ({type(error).__name__})") from error
 
     async def close(self) -> None:
-        """End streams and threads, without waiting for calls that hang."""
+        """End streams and connections, without waiting for calls that hang."""
         self._closed = True
-        for stop in list(self._streams):
-            stop.set()
         for client in list(self._clients.values()):
             client.close()
-        if self._statistics is not None:
-            await self._statistics.close()
+        await self._connections.close()
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
     async def read_info(self) -> dict[str, Any]:
         """Return the response to `GET /info`. Raises EngineError, as all calls do."""
-        return await self._call("info", lambda api: dict(api.info()))
+        return await self._read_object("info", "/info")
 
     async def read_version(self) -> dict[str, Any]:
         """Return the response to `GET /version`."""
-        return await self._call("version", lambda api: dict(api.version(api_version=False)))
+        with self._explain_failure("version", self.deadline_s):
+            async with asyncio.timeout(self.deadline_s), self._reading:
+                return await self._fetch_version()
 
     async def is_podman(self) -> bool:
         """Return whether the engine is Podman's Docker-compatible service."""
         if self._is_podman is None:
-            components = (await self.read_version()).get("Components") or []
-            self._is_podman = any("podman" in str(c.get("Name", "")).lower() for c in components)
-        return self._is_podman
+            await self.read_version()
+        return bool(self._is_podman)
 
     async def read_identity(self) -> str:
         """Return a name of this engine that is the same in every session, for the journal.
@@ -171,15 +254,14 @@ class Engine:
         """Return all containers, running or not, with these labels (`None`: any value), as `GET /containers/json`
         does."""
         label_filters = [k if v is None else f"{k}={v}" for k, v in (labels or {}).items()]
-        filters = {"label": label_filters} if label_filters else {}
-        return await self._call(
-            "list containers", lambda api: [{"Id": r["Id"], **r} for r in api.containers(all=True, filters=filters)]
-        )
+        filters = {"filters": json.dumps({"label": label_filters})} if label_filters else {}
+        async with self._request("list containers", "GET", "/containers/json", {"all": 1, **filters}) as response:
+            return [{"Id": row["Id"], **row} for row in await _read_json(response)]
 
     async def inspect(self, container: str, *, urgent: bool = False) -> dict[str, Any]:
         """Return `GET /containers/{id}/json`. Raises EngineError (`missing`) for an unknown container."""
-        return await self._call(
-            f"inspect {shorten_id(container)}", lambda api: dict(api.inspect_container(container)), urgent=urgent
+        return await self._read_object(
+            f"inspect {shorten_id(container)}", _build_path(container, "json"), urgent=urgent
         )
 
     @property
@@ -189,92 +271,86 @@ class Engine:
         Before Docker 25, requests wait for the next round of a collector, which serves all waiting ones once a second
         (moby pull request 46448).
         """
-        return _is_api_at_least(self._api_version, PROMPT_STATS_API)
+        return is_at_least(self._api_version, PROMPT_STATS_API)
 
     async def read_stats(self, containers: Sequence[str]) -> dict[str, dict[str, Any]]:
         """Return a sample of each container by id, read one after the other, without stopped ones."""
+        samples = {container: await self._read_sample(container) for container in containers}
+        return {container: sample for container, sample in samples.items() if sample is not None}
 
-        def work(api: docker.APIClient) -> dict[str, dict[str, Any]]:
-            samples = ((c, _read_sample(api, c)) for c in containers)
-            return {c: sample for c, sample in samples if sample is not None}
-
-        timeout_s = self.deadline_s + len(containers)  # a slow engine needs most of a second for each
-        if self._statistics is not None and _is_api_at_least(self._api_version, ONE_SHOT_API) and not self._closed:
-            found = {c: await self._statistics.read_sample(self._api_version, c, timeout_s) for c in containers}
-            return {c: sample for c, sample in found.items() if sample is not None}
-        return await self._call(f"stats {' '.join(map(shorten_id, containers))}"[:80], work, deadline_s=timeout_s)
+    async def _read_sample(self, container: str) -> dict[str, Any] | None:
+        """Return a sample of a container, or None if it is gone or does not run."""
+        if not self._api_version:
+            await self.read_version()
+        one_shot = {"one-shot": "true"} if is_at_least(self._api_version, ONE_SHOT_API) else {}
+        try:
+            return await self._read_object(
+                f"stats {shorten_id(container)}",
+                _build_path(container, "stats"),
+                {"stream": "false", **one_shot},
+                deadline_s=self.deadline_s + SAMPLE_S,
+            )
+        except EngineError as error:
+            if error.status in NO_SAMPLE_STATUSES:
+                return None
+            raise
 
     async def read_log_tail(self, container: str, lines: int = 200, *, with_times: bool = False) -> str:
         """Return the last lines of a container's output, both streams, with undecodable bytes replaced."""
-        raw = await self._call(
-            f"logs {shorten_id(container)}",
-            lambda api: bytes(api.logs(container, stdout=True, stderr=True, tail=lines, timestamps=with_times)),
-        )
-        return raw.decode("utf-8", "replace")
+        query = {"stdout": 1, "stderr": 1, "tail": lines, "timestamps": int(with_times)}
+        path = _build_path(container, "logs")
+        async with self._request(f"logs {shorten_id(container)}", "GET", path, query) as response:
+            content = await http_body.read_body(response, caps.ENGINE_RESPONSE)
+            return FrameDecoder(caps.ENGINE_RESPONSE).decode(content).decode("utf-8", "replace")
 
     async def read_file_end(self, container: str, path: str, size: int) -> str:
         """Return the last bytes of a file in a container, which need not run. The engine sends the whole file."""
-        until = time.monotonic() + self.deadline_s
-
-        def read(api: docker.APIClient) -> bytes:
-            kept_bytes = b""
-            for piece in api.get_archive(container, path, chunk_size=caps.ENGINE_PIECE.most_bytes)[0]:
-                if time.monotonic() > until:
-                    raise EngineError(f"{path} is too long")
+        kept_bytes = b""
+        archive = _build_path(container, "archive")
+        async with self._request(f"archive {shorten_id(container)}", "GET", archive, {"path": path}) as response:
+            async for piece in response.aiter_raw():
                 kept_bytes = (kept_bytes + piece)[-size:]
-            return kept_bytes
-
-        raw = await self._call(f"archive {shorten_id(container)}", read)
         # Zeroes end the head of the archive, and fill it up after the file.
-        return raw.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
+        return kept_bytes.rstrip(b"\0").rpartition(b"\0")[2].decode("utf-8", "replace")
 
     async def follow_events(self) -> AsyncIterator[dict[str, Any]]:
         """Yield the events of all containers and networks, until the stream breaks."""
-
-        def produce(api: docker.APIClient) -> Iterator[dict[str, Any]]:
-            for line in _read_lines(api.events(filters={"type": ["container", "network"]})):
-                event = json_text.decode_json(line, caps.EVENT_LINE) if line.strip() else None
-                if isinstance(event, dict):
-                    yield event
-
-        async for item in self._stream("events", produce):
-            yield item
+        query = {"filters": json.dumps({"type": ["container", "network"]})}
+        splitter = LineSplitter()
+        with self._explain_failure("events", self.deadline_s):
+            async with aclosing(self._follow("/events", query)) as pieces:
+                async for piece in pieces:
+                    for line in splitter.split(piece):
+                        event = json_text.decode_json(line, caps.EVENT_LINE) if line.strip() else None
+                        if isinstance(event, dict):
+                            yield event
 
     async def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
         """Yield the lines of a container's output as they are written, beginning with the last `tail`, until it
         stops."""
+        query = {"stdout": 1, "stderr": 1, "follow": 1, "tail": tail}
+        decoder = FrameDecoder(caps.ENGINE_PIECE)
+        splitter = LineSplitter()
+        with self._explain_failure(f"logs {shorten_id(container)}", self.deadline_s):
+            async with aclosing(self._follow(_build_path(container, "logs"), query)) as pieces:
+                async for piece in pieces:
+                    for line in splitter.split(decoder.decode(piece)):
+                        yield line.decode("utf-8", "replace")
 
-        def produce(api: docker.APIClient) -> Iterator[str]:
-            pieces = api.logs(container, stdout=True, stderr=True, stream=True, follow=True, tail=tail)
-            yield from (line.decode("utf-8", "replace") for line in _read_lines(pieces))
-
-        async for line in self._stream(f"logs {shorten_id(container)}", produce):
-            yield line
-
-    async def _stream(self, what: str, produce: Callable[[docker.APIClient], Iterator[T]]) -> AsyncIterator[T]:
-        """Yield the items of a blocking iterator, which gets a connection of its own."""
-        stop = threading.Event()
-        self._streams.add(stop)  # before connecting, because `close` may be called meanwhile
-        try:
-            client = await self._call(f"open {what}", lambda _: self._connect(self.deadline_s))
-            client.timeout = None
-            try:
-                async with aclosing(iterate_in_thread(f"engine-{what}", lambda: produce(client), stop)) as items:
-                    async for item in items:
-                        yield item
-            except Exception as error:
-                status = getattr(getattr(error, "response", None), "status_code", None)
-                raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", status) from error
-            finally:
-                client.close()
-        finally:
-            self._streams.discard(stop)
+    async def _follow(self, path: str, query: Query) -> AsyncGenerator[bytes, None]:
+        """Yield the pieces of an endless response. A broken connection ends it like any other end."""
+        async with asyncio.timeout(self.deadline_s):
+            version = await self._get_api_version()
+        async with self._connections.stream("GET", f"/v{version}{path}", query, self.deadline_s) as response:
+            with suppress(HttpError):
+                async for piece in response.aiter_raw():
+                    yield piece
 
     # -- writing: called from faults only ---------------------------------------------------------------------------
 
     async def kill(self, container: str, signal: str = "SIGKILL") -> None:
         """Send a signal to the container's first process."""
-        await self._call(f"kill {shorten_id(container)}", lambda api: api.kill(container, signal), urgent=True)
+        await self._send_command("kill", container, {"signal": signal})
 
     async def stop(self, container: str, grace_s: int) -> None:
         """Stop a container with SIGTERM, then with SIGKILL after `grace_s` seconds."""
@@ -287,7 +363,7 @@ class Engine:
 
     async def start(self, container: str) -> None:
         """Start a container; starting a running one does nothing."""
-        await self._call(f"start {shorten_id(container)}", lambda api: api.start(container), deadline_s=15, urgent=True)
+        await self._send_command("start", container, deadline_s=15)
 
     async def restart(self, container: str, grace_s: int) -> None:
         """Stop a container with a grace period, then start it."""
@@ -306,7 +382,7 @@ class Engine:
         """
         for tries_left in reversed(range(FREEZE_TRIES)):
             try:
-                await self._call(f"pause {shorten_id(container)}", lambda api: api.pause(container), urgent=True)
+                await self._send_command("pause", container)
                 return
             except EngineError as error:
                 if "unable to freeze" not in str(error) or not tries_left:
@@ -314,7 +390,7 @@ class Engine:
 
     async def unpause(self, container: str) -> None:
         """Resume a frozen container."""
-        await self._call(f"unpause {shorten_id(container)}", lambda api: api.unpause(container), urgent=True)
+        await self._send_command("unpause", container)
 
     async def disconnect(self, network: str, container: str) -> None:
         """Disconnect a container from a network."""
@@ -410,7 +486,7 @@ class Engine:
     async def find_image(self, name: str) -> dict[str, Any] | None:
         """Return the response to `GET /images/{name}/json`, or None if the engine does not have the image."""
         try:
-            return await self._call(f"image {name}", lambda api: dict(api.inspect_image(name)))
+            return await self._read_object(f"image {name}", f"/images/{quote(name, safe='/:@')}/json")
         except EngineError as error:
             if error.missing:
                 return None
@@ -445,25 +521,15 @@ class Engine:
 
     async def inspect_network(self, name: str) -> dict[str, Any]:
         """Return the response to `GET /networks/{name}`."""
-        return await self._call(f"network {name}", lambda api: dict(api.inspect_network(name)), urgent=True)
+        return await self._read_object(f"network {name}", f"/networks/{quote(name, safe='')}", urgent=True)
 
 
-def _is_api_at_least(version: str, least: str) -> bool:
-    from .sdk import version_gte
-
-    return bool(version_gte(version or PLACEHOLDER_VERSION, least))
+def _build_path(container: str, operation: str) -> str:
+    return f"/containers/{quote(container, safe='')}/{operation}"
 
 
-def _read_sample(api: docker.APIClient, container: str) -> dict[str, Any] | None:
-    """Return a sample of a container, or None if it is gone or does not run."""
-    from .sdk import docker
-
-    try:
-        return dict(api.stats(container, stream=False, one_shot=_is_api_at_least(api._version, ONE_SHOT_API) or None))
-    except docker.errors.APIError as error:
-        if error.status_code in NO_SAMPLE_STATUSES:
-            return None
-        raise
+async def _read_json(response: Response) -> Any:
+    return json_text.decode_json(await http_body.read_body(response, caps.ENGINE_RESPONSE), caps.ENGINE_RESPONSE)
 
 
 def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
@@ -477,12 +543,3 @@ def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
             raise EngineError("the command did not end in time")
         time.sleep(0.02)
     return int(code)
-
-
-def _read_lines(stream: Any) -> Iterator[bytes]:
-    """Yield the lines of a stream of the SDK, and close its response: Python reports an error if it collects an open
-    one."""
-    try:
-        yield from split_lines(stream)
-    finally:
-        stream._response.close()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+import ssl
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,10 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from console.boundary import caps, json_text, text_file
+from console.boundary.shapes import read_mapping
 from console.model.text import register_credentials
+from console.tikv.tls import build_client_context
 
 from .errors import EngineError
 
@@ -26,13 +30,31 @@ MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
 
 
+class EngineTls(Struct, frozen=True):
+    """The files of the certificates for one engine."""
+
+    cert: tuple[str, str] | None = None  # the client's certificate and key
+    ca: str | None = None  # None for the system's authorities
+    verify: bool = True
+
+    def build_context(self) -> ssl.SSLContext:
+        """Return a TLS context with these certificates. Raises OSError if they cannot be loaded."""
+        context = build_client_context(cafile=self.ca if self.verify else None)
+        if not self.verify:
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+        if self.cert:
+            context.load_cert_chain(*self.cert)
+        return context
+
+
 class EngineEndpoint(Struct, frozen=True):
     """The way to one engine."""
 
     url: str
     source: str  # where the address comes from, for messages
     remote: bool = False  # its published ports are not on this machine
-    tls: Any = None
+    tls: EngineTls | None = None
     deadline_s: float = DEADLINE_S  # for one answer
     host: str = ""  # its name among several engines; empty for a single one
 
@@ -126,7 +148,7 @@ def _find_default_url() -> str:
 
 
 def _read_context(name: str | None) -> Any:
-    if not name and not _has_config():
+    if (name or _read_current_context_name()) == "default":
         return None
     from .sdk import ContextAPI, DockerException
 
@@ -139,46 +161,67 @@ def _read_context(name: str | None) -> Any:
     return context
 
 
-def _read_context_tls(context: Any) -> Any:
+def _read_current_context_name() -> str:
+    """Return the context that the docker CLI has chosen. Reading it here saves most users the import of the SDK."""
+    try:
+        content = text_file.read_file(_get_config_folder() / "config.json", caps.OWN_FILE)
+        return str(read_mapping(json_text.decode_json(content, caps.OWN_FILE)).get("currentContext") or "default")
+    except (OSError, ValueError):
+        return "default"
+
+
+def _read_context_tls(context: Any) -> EngineTls | None:
     """Return a context's certificates, or None if it has none.
 
     The SDK itself needs all three files, but a context may have a CA alone or a certificate pair alone (docker context
     create --docker host=...,ca=...).
     """
-    from .sdk import TLSConfig
-
     folder = Path(str(context.tls_path or "")) / "docker"
     files = {path.stem: str(path) for path in sorted(folder.glob("*.pem"))} if folder.is_dir() else {}
     pair = (files["cert"], files["key"]) if {"cert", "key"} <= set(files) else None
     if not pair and "ca" not in files:
-        return context.TLSConfig
+        return None
     skip = bool(context.endpoints.get("docker", {}).get("SkipTLSVerify", False))
-    return TLSConfig(client_cert=pair, ca_cert=None if skip else files.get("ca"), verify=not skip)
+    return EngineTls(pair, files.get("ca"), verify=not skip)
 
 
-def _find_tls(url: str) -> Any:
+def _find_tls(url: str) -> EngineTls | None:
     """Return the certificates for a TCP address, from a context that names it, else from the environment; None without
     TLS."""
     if not url.startswith(("tcp://", "https://")):
         return None
-    from .sdk import DockerException, kwargs_from_env
+    return _find_context_tls(url) or _read_environment_tls(url)
+
+
+def _find_context_tls(url: str) -> EngineTls | None:
+    folder = _get_config_folder()
+    if not (os.path.exists(folder / "config.json") and os.path.exists(folder / "contexts" / "tls")):
+        return None
+    from .sdk import ContextAPI, DockerException
 
     try:
-        if _has_config():
-            from .sdk import ContextAPI
-
-            contexts = (c for c in ContextAPI.contexts() if str(c.Host) == url)
-            known_tls = next((tls for c in contexts if (tls := _read_context_tls(c)) is not None), None)
-            if known_tls is not None:
-                return known_tls
-        return kwargs_from_env().get("tls") or None
+        contexts = (context for context in ContextAPI.contexts() if str(context.Host) == url)
+        return next(filter(None, map(_read_context_tls, contexts)), None)
     except (DockerException, OSError, ValueError) as error:
         raise EngineError(f"the certificates for {url} cannot be read: {error}") from error
 
 
-def _has_config() -> bool:
-    folder = os.environ.get("DOCKER_CONFIG")
-    return (Path(folder) if folder else Path.home() / ".docker").joinpath("config.json").exists()
+def _read_environment_tls(url: str) -> EngineTls | None:
+    """Return the certificates that DOCKER_CERT_PATH and DOCKER_TLS_VERIFY ask for, as the SDK reads them."""
+    given_folder = os.environ.get("DOCKER_CERT_PATH")
+    verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
+    if not given_folder and not verify:
+        return None
+    folder = given_folder or os.path.expanduser("~/.docker")
+    cert, key, ca = (os.path.join(folder, f"{name}.pem") for name in ("cert", "key", "ca"))
+    for file in (cert, key, ca) if verify else (cert, key):
+        if not os.path.isfile(file):
+            raise EngineError(f"the certificates for {url} cannot be read: {file} is missing")
+    return EngineTls((cert, key), ca, verify)
+
+
+def _get_config_folder() -> Path:
+    return Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
 
 def _is_remote(url: str) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from console.boundary.http_client import HttpError
 from console.model.platform import PlatformError
 
 _FULL_ID = re.compile(r"[0-9a-f]{64}")
@@ -19,11 +20,14 @@ def shorten_id(container: str) -> str:
 
 
 def describe_engine_error(error: BaseException) -> str:
-    """Return one line for the operator in place of urllib3's nested exceptions."""
+    """Return one line for the operator in place of the words of the system, of TLS or of urllib3."""
+    if isinstance(error, HttpError):
+        error = error.__cause__ or error
     text = str(getattr(error, "explanation", None) or error)  # the engine's own words, without the request's address
     for known, message in (
         ("FileNotFoundError", "the engine socket does not exist"),
         ("Connection refused", "connection refused"),
+        ("ConnectionRefusedError", "connection refused"),
         ("Permission denied", "permission denied on the engine socket; join the group `docker` or use sudo"),
         ("CERTIFICATE_VERIFY_FAILED", "its certificate is not signed by the CA of this context"),
         ("certificate required", "it requires a client certificate, and this context has none"),
@@ -31,7 +35,10 @@ def describe_engine_error(error: BaseException) -> str:
         ("WRONG_VERSION_NUMBER", "it does not speak TLS"),
         ("unknown ca", "it does not know the CA of the client certificate"),
         ("timed out", "no answer in time"),
-        ("RemoteDisconnected", "the engine closed the connection"),
+        ("TimeoutError", "no answer in time"),
+        ("Disconnected", "the engine closed the connection"),
+        ("ConnectionResetError", "the engine closed the connection"),
+        ("BrokenPipeError", "the engine closed the connection"),
         ("Connection aborted", "the engine closed the connection"),
         ("Errno -2", "host name not found"),
         ("Errno -3", "host name not found"),

@@ -1,4 +1,4 @@
-"""Size limits for the engine's responses.
+"""Size limits for the engine's responses to the docker SDK.
 
 The docker SDK reads every response to its end and accepts any JSON, so a hook of `requests`, which the SDK uses, checks
 each response first.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
@@ -88,15 +88,3 @@ def collect_output(pieces: Iterable[bytes], cap: caps.Cap, whole_s: float) -> by
         return _join_pieces(pieces, cap, whole_s)
     except caps.ExcessError as error:
         raise EngineError(f"an output of {error}") from error
-
-
-def split_lines(pieces: Iterable[bytes], max_bytes: int = caps.MAX_LINE_LENGTH) -> Iterator[bytes]:
-    """Yield the lines of a stream as they end, each cut after `max_bytes`."""
-    partial_line = b""
-    rest = b""
-    for piece in pieces:
-        *whole, rest = piece.split(b"\n")
-        for line in whole:
-            yield (partial_line + line[:max_bytes])[:max_bytes]
-            partial_line = b""
-        partial_line = (partial_line + rest[:max_bytes])[:max_bytes]

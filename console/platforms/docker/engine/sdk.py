@@ -10,8 +10,6 @@ import ssl
 import sys
 from typing import Any
 
-from console.tikv.tls import build_client_context
-
 sys.modules["paramiko"] = None  # type: ignore[assignment]  # Python's way to say that a module is not to be had
 try:
     import docker
@@ -20,7 +18,7 @@ try:
     from docker.context import ContextAPI
     from docker.errors import DockerException
     from docker.tls import TLSConfig
-    from docker.utils import kwargs_from_env, parse_bytes, version_gte
+    from docker.utils import parse_bytes
     from requests.adapters import HTTPAdapter
 finally:
     del sys.modules["paramiko"]
@@ -31,29 +29,17 @@ __all__ = [
     "TLSConfig",
     "TlsAdapter",
     "docker",
-    "kwargs_from_env",
     "load_ssh_support",
     "parse_bytes",
-    "version_gte",
 ]
 
 
 class TlsAdapter(HTTPAdapter):
-    """TLS to an engine with the console's own context. Raises OSError for certificates that cannot be loaded.
+    """TLS to an engine with the console's own context."""
 
-    Args:
-        verify: The file of the authority, True for the system's, False or None for no check.
-        pair: The files of the client's certificate and key.
-    """
-
-    def __init__(self, verify: str | bool | None, pair: tuple[str, str] | None) -> None:
+    def __init__(self, context: ssl.SSLContext) -> None:
         super().__init__()
-        self._context = build_client_context(cafile=verify if isinstance(verify, str) else None)
-        if not verify:
-            self._context.check_hostname = False
-            self._context.verify_mode = ssl.CERT_NONE
-        if pair:
-            self._context.load_cert_chain(*pair)
+        self._context = context
 
     def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> tuple[Any, Any]:
         """Return the host of a request, and the context in place of the files."""

@@ -1,0 +1,145 @@
+"""The HTTP connections to one engine: by a Unix socket, by TCP with or without TLS, or by `ssh`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import ssl
+import subprocess
+import threading
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from functools import cached_property
+from urllib.parse import SplitResult, urlencode, urlsplit
+
+from console.boundary import caps, http_body, json_text
+from console.boundary.http_client import HttpPool, Response, UnixPool
+from console.boundary.http_connection import HttpConnection
+from console.boundary.http_request import format_authority
+from console.boundary.shapes import read_mapping
+
+from .endpoint import DEFAULT_URL, EngineEndpoint, EngineTls
+from .errors import EngineError
+
+IDLE_SSH_S = 600.0  # a new connection needs a new login
+MAX_REFUSAL_BYTES = 20_000
+_UNIX_SCHEMES = ("unix", "http+unix")
+_HIDDEN_FROM_SSH = ("LD_LIBRARY_PATH", "SSL_CERT_FILE")  # the SDK, which sends most commands, hides them too
+
+
+class EngineConnections:
+    """The connections to one engine. They ignore the proxies of the environment."""
+
+    def __init__(self, where: EngineEndpoint) -> None:
+        self._where = where
+        self._pool: HttpPool | None = None
+        self._base_url = "http://docker"
+
+    @asynccontextmanager
+    async def stream(
+        self, method: str, path: str, query: Mapping[str, str | int], connect_s: float
+    ) -> AsyncIterator[Response]:
+        """Yield a successful response before its body is read. The caller has to limit the time.
+
+        Raises EngineError for a refusal or an invalid address, OSError for unreadable certificates, HttpError and
+        ExcessError.
+        """
+        pool = self._get_pool()
+        url = f"{self._base_url}{path}?{urlencode(query)}"
+        context = self._context if url.startswith("https://") else None
+        async with pool.stream(method, url, connect_s=connect_s, read_s=None, context=context) as response:
+            http_body.refuse_compressed(response.headers)
+            if response.status_code >= 300 and response.status_code != 304:  # 304: the container is in that state
+                raise EngineError(await _read_refusal(response), response.status_code)
+            yield response
+
+    async def close(self) -> None:
+        """Close all connections."""
+        if self._pool is not None:
+            await self._pool.close()
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        return (self._where.tls or EngineTls()).build_context()
+
+    def _get_pool(self) -> HttpPool:
+        if self._pool is None:
+            try:
+                self._pool = self._build_pool(self._where.url.strip())
+            except ValueError as error:
+                raise EngineError(f"the address of the engine is invalid: {error}", retryable=True) from error
+        return self._pool
+
+    def _build_pool(self, url: str) -> HttpPool:
+        scheme, _, place = url.rpartition("://")
+        if scheme in _UNIX_SCHEMES:
+            return UnixPool(place.rstrip("/") or DEFAULT_URL.removeprefix("unix://"))
+        parts = urlsplit(url if scheme else f"tcp://{url}")
+        if parts.query or parts.fragment or parts.password:
+            raise ValueError("it must have no password, query or fragment")
+        if parts.scheme == "ssh":
+            return _SshPool(parts)
+        if parts.scheme not in ("tcp", "http", "https"):
+            raise ValueError("it must begin with unix://, tcp://, http://, https:// or ssh://")
+        if not parts.port:
+            raise ValueError("a port is required")
+        is_tls = parts.scheme == "https" or (parts.scheme == "tcp" and self._where.tls is not None)
+        authority = format_authority(parts.hostname or "127.0.0.1", parts.port)
+        self._base_url = f"{'https' if is_tls else 'http'}://{authority}{parts.path.rstrip('/')}"
+        return HttpPool()
+
+
+async def _read_refusal(response: Response) -> str:
+    """Return the engine's own words for a refusal."""
+    content = (await http_body.read_body(response, caps.ENGINE_RESPONSE, MAX_REFUSAL_BYTES))[:MAX_REFUSAL_BYTES]
+    try:
+        message = read_mapping(json_text.decode_json(content, caps.ENGINE_RESPONSE)).get("message")
+    except ValueError:
+        message = content.decode(errors="replace")
+    return str(message or "").strip() or f"HTTP {response.status_code} {response.reason[:100]}"
+
+
+class _SshPool(HttpPool):
+    """Connections that each run `docker system dial-stdio` on the engine's host, as the docker CLI's do."""
+
+    def __init__(self, address: SplitResult) -> None:
+        super().__init__(idle_s=IDLE_SSH_S)
+        if not address.hostname or address.path.strip("/"):
+            raise ValueError("it must have the form ssh://[USER@]HOST[:PORT]")
+        user = ["-l", address.username] if address.username else []
+        port = ["-p", str(address.port)] if address.port else []
+        host = address.netloc.rpartition("@")[2].removesuffix(f":{address.port}").strip("[]")  # an alias keeps its case
+        # Ctrl-C reaches all processes of a terminal, and the revert that follows it needs the connection.
+        ignoring_interrupts = ["/bin/sh", "-c", 'trap "" INT; exec "$@"', "sh"]
+        self._command = [*ignoring_interrupts, "ssh", *user, *port, "--", host, "docker system dial-stdio"]
+
+    async def _connect(self, *_: object) -> HttpConnection:
+        own_end, ssh_end = socket.socketpair()
+        try:
+            with ssh_end:
+                process = self._start_ssh(ssh_end)
+        except OSError:
+            own_end.close()
+            raise
+        connection = _SshConnection(process)
+        await asyncio.get_running_loop().create_unix_connection(lambda: connection, sock=own_end)
+        return connection
+
+    def _start_ssh(self, stdio: socket.socket) -> subprocess.Popen[bytes]:
+        environment = {name: value for name, value in os.environ.items() if name not in _HIDDEN_FROM_SSH}
+        process = subprocess.Popen(self._command, stdin=stdio.fileno(), stdout=stdio.fileno(), env=environment)
+        threading.Thread(target=process.wait, name="engine-ssh", daemon=True).start()
+        return process
+
+
+class _SshConnection(HttpConnection):
+    """A connection that ends its `ssh` when it ends itself."""
+
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
+        super().__init__()
+        self._process = process
+
+    def connection_lost(self, error: Exception | None) -> None:
+        super().connection_lost(error)
+        self._process.terminate()

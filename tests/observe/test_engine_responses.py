@@ -1,0 +1,67 @@
+"""Test that every answer of an engine's socket gives a sample, output, or one clear error."""
+
+import asyncio
+import tempfile
+from contextlib import AsyncExitStack
+
+import pytest
+
+from console.boundary import caps
+from console.platforms.docker.engine import Engine, EngineEndpoint, EngineError
+from console.platforms.docker.engine.output_streams import FrameDecoder
+
+
+async def read_answer(status, body):
+    async def answer(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body) if status else b"")
+        writer.close()
+
+    async with AsyncExitStack() as stack:
+        path = f"{stack.enter_context(tempfile.TemporaryDirectory())}/engine.sock"
+        await stack.enter_async_context(await asyncio.start_unix_server(answer, path))
+        engine = Engine(EngineEndpoint(f"unix://{path}", "a test"), deadline_s=30.0)
+        engine._api_version = "1.41"
+        stack.push_async_callback(engine.close)
+        return (await engine.read_stats(["abc"])).get("abc")
+
+
+async def test_a_container_that_is_gone_has_no_sample():
+    assert await read_answer(200, b'{"pids_stats": {}}') == {"pids_stats": {}}
+    assert await read_answer(404, b"gone") is None
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "message"),
+    [
+        (500, b'{"message": "no cgroup"}', "stats abc: no cgroup"),
+        (200, b"<html>", "an unexpected answer"),
+        (200, b"7", "an unexpected answer"),
+        (200, b"[" * 200 + b"]" * 200, "nested deeper"),
+        (0, b"", "the engine closed the connection"),
+    ],
+    ids=["error", "no JSON", "no object", "too deep", "no answer"],
+)
+async def test_a_bad_answer_is_an_error_of_the_engine(status, body, message):
+    with pytest.raises(EngineError, match=message):
+        await read_answer(status, body)
+
+
+@pytest.mark.parametrize("size", [1, 5, 100])
+@pytest.mark.parametrize(
+    "stream", [b"\1\0\0\0\0\0\0\2a\n\2\0\0\0\0\0\0\0\2\0\0\0\0\0\0\1b", b"a\nb"], ids=["frames", "tty"]
+)
+def test_output_is_the_same_however_it_is_split(stream, size):
+    decoder = FrameDecoder(caps.ENGINE_PIECE)
+    assert b"".join(decoder.decode(stream[start : start + size]) for start in range(0, len(stream), size)) == b"a\nb"
+
+
+def test_a_frame_above_the_limit_is_refused():
+    with pytest.raises(caps.ExcessError):
+        FrameDecoder(caps.ENGINE_PIECE).decode(b"\1\0\0\0\xff\0\0\0")
+
+
+@pytest.mark.parametrize("url", ["tcp://127.0.0.1", "tcp://127.0.0.1:x", "ftp://127.0.0.1:1", "ssh://", "tcp://[::1"])
+async def test_an_invalid_address_is_an_error_of_the_engine(url):
+    with pytest.raises(EngineError, match="the address of the engine is invalid"):
+        await Engine(EngineEndpoint(url, "a test")).read_version()
