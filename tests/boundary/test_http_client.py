@@ -7,6 +7,7 @@ import pytest
 
 from console.boundary.http_client import HttpError, HttpPool
 from console.boundary.http_connection import MAX_UNREAD_BYTES
+from console.boundary.http_proxy import HttpProxyPool
 from console.boundary.http_request import encode_request, parse_url
 from console.observe import probe
 
@@ -124,6 +125,18 @@ async def test_a_body_waits_for_its_reader(pool):
         sizes = [len(piece) async for piece in response.aiter_raw()]
     assert sum(sizes) == size
     assert max(sizes) < 3 * MAX_UNREAD_BYTES
+
+
+async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
+    async def echo(reader, writer):
+        with contextlib.closing(writer):
+            writer.write(OK + b"\r\n" + await reader.readuntil(b"\r\n\r\n"))
+
+    with contextlib.closing(await asyncio.start_server(echo, "127.0.0.1", 0)) as proxy:
+        pool = HttpProxyPool(f"http://me:secret@127.0.0.1:{proxy.sockets[0].getsockname()[1]}", None)
+        request = await fetch(pool, "http://server.test:8080/a?b")
+    assert request.startswith(b"GET http://server.test:8080/a?b HTTP/1.1\r\nHost: server.test:8080\r\n")
+    assert b"\r\nProxy-Authorization: Basic bWU6c2VjcmV0\r\n" in request
 
 
 def test_nothing_breaks_out_of_its_line():

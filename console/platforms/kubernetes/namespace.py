@@ -212,10 +212,12 @@ class KubePods:
         if previous:
             query["previous"] = "true"
         async with self.api.open("GET", f"{self.path}/{name}/log", parameters=query) as response:
-            if response.status != 200:
-                raise PlatformError(f"the log of {name} cannot be read: HTTP {response.status}", response.status)
+            if response.status_code != 200:
+                raise PlatformError(
+                    f"the log of {name} cannot be read: HTTP {response.status_code}", response.status_code
+                )
             partial_line = b""
-            async for piece in response.content.iter_any():
+            async for piece in response.aiter_raw():
                 *whole, partial_line = (partial_line + piece).split(b"\n")
                 for line in whole:
                     yield line.decode("utf-8", "replace")

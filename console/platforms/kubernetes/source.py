@@ -13,7 +13,7 @@ from console.model.platform import PlatformError
 from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.supervised_source import supervise
 
-from .api.client import TOO_MANY_REQUESTS, wait_as_asked
+from .api.client import TOO_MANY_REQUESTS, read_refusal_body, wait_as_asked
 from .api.failures import read_status_message
 from .namespace import KubePods
 
@@ -113,16 +113,16 @@ class PodSource:
 
     async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
         async with self._pods.api.open("GET", self._pods.path, parameters=asked) as response:
-            if response.status == GONE_STATUS:
+            if response.status_code == GONE_STATUS:
                 raise OutdatedError
-            if response.status == TOO_MANY_REQUESTS:  # a new list would burden the server more
+            if response.status_code == TOO_MANY_REQUESTS:  # a new list would burden the server more
                 await wait_as_asked(response)
                 return
-            if response.status != 200:
-                reason = read_status_message(await response.content.read(4096)) or f"HTTP {response.status}"
-                raise PlatformError(f"the pods cannot be watched: {reason}", response.status)
+            if response.status_code != 200:
+                reason = read_status_message(await read_refusal_body(response)) or f"HTTP {response.status_code}"
+                raise PlatformError(f"the pods cannot be watched: {reason}", response.status_code)
             partial_line = b""
-            async for piece in response.content.iter_any():
+            async for piece in response.aiter_raw():
                 *lines, partial_line = (partial_line + piece).split(b"\n")
                 caps.KUBE_OBJECT.check_size(len(partial_line))
                 for line in lines:

@@ -8,15 +8,19 @@ import random
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
 
 from console.boundary import caps, http_body, json_text
+from console.boundary.http_client import HttpError, Response
 from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.text import clean_line
+from console.tikv.tls import NO_TLS
 
 from .config import KubeAccess
 from .credentials import Credentials
 from .failures import (
+    ApiResponse,
     describe_connection_error,
     describe_foreign_answer,
     may_be_foreign,
@@ -24,19 +28,18 @@ from .failures import (
     read_status_message,
 )
 from .login import KubeLogin
-from .proxy import SOCKS_SCHEMES, describe_proxy
+from .proxy import build_pool, describe_proxy
 
 if TYPE_CHECKING:
     import aiohttp
 
+    from .websocket import WebSockets
+
 DEADLINE_S = 10.0
-KEEPALIVE_S = 30.0
-CLOSE_DEADLINE_S = 1.0  # for the other side's response to the end of a WebSocket
 MAX_WAIT_S = 5.0  # of a server that asks to come back later
 MAX_REFUSAL_BYTES = 20_000
 JSON_TYPE = "application/json"
 MERGE_PATCH = "application/merge-patch+json"
-SWITCHING_STATUS = 101
 UNAUTHORIZED_STATUS = 401
 FORBIDDEN_STATUS = 403
 NOT_FOUND_STATUS = 404
@@ -53,8 +56,8 @@ class KubeApi:
     def __init__(self, access: KubeAccess) -> None:
         self.access = access
         self._login = KubeLogin(access)
-        self._is_socks = (access.proxy or "").partition(":")[0] in SOCKS_SCHEMES
-        self._session: aiohttp.ClientSession | None = None
+        self._pool = build_pool(access.proxy)
+        self._websockets: WebSockets | None = None
 
     async def request(
         self,
@@ -86,10 +89,10 @@ class KubeApi:
             async with asyncio.timeout(deadline_s) as deadline:
                 while True:
                     async with self._open(method, path, body, parameters, headers, log_in) as response:
-                        raw = await http_body.read_body(_Raw(response), caps.KUBE_RESPONSE)
-                    if response.status != TOO_MANY_REQUESTS:
+                        raw = await http_body.read_body(response, caps.KUBE_RESPONSE)
+                    if response.status_code != TOO_MANY_REQUESTS:
                         return self._read_answer(response, raw, operation)
-                    status = response.status
+                    status = response.status_code
                     await wait_as_asked(response)
         except TimeoutError as error:
             failure = f"was too busy (HTTP {status}) for" if status else "did not answer within"
@@ -109,7 +112,7 @@ class KubeApi:
         parameters: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
         waits_for_login: bool = True,
-    ) -> contextlib.AbstractAsyncContextManager[aiohttp.ClientResponse]:
+    ) -> contextlib.AbstractAsyncContextManager[Response]:
         """Yield a response whose body has not been read yet.
 
         Raises PlatformError if there is no response, if it is a gateway's, or if the credentials are refused.
@@ -132,31 +135,32 @@ class KubeApi:
         parameters: Mapping[str, str] | None,
         headers: Mapping[str, str] | None,
         log_in: LogIn,
-    ) -> AsyncIterator[aiohttp.ClientResponse]:
-        import aiohttp
-
-        data = body if isinstance(body, bytes) or body is None else _encode(body)
-        request_headers = dict(http_body.PLAIN_ONLY)
-        if data is not None:
+    ) -> AsyncIterator[Response]:
+        content = body if isinstance(body, bytes) else b"" if body is None else _encode(body)
+        request_headers = {"Accept": "*/*"}
+        if body is not None:
             request_headers["Content-Type"] = MERGE_PATCH if method == "PATCH" else JSON_TYPE
         request_headers.update(headers or {})
+        query = f"{'&' if '?' in path else '?'}{urlencode(parameters)}" if parameters else ""
         credentials = await log_in()
         try:
             for is_last in (False, True):
-                async with self._get_session().request(
+                async with self._pool.stream(
                     method,
-                    self.access.server + path,
-                    data=data,
-                    params=parameters,
-                    allow_redirects=False,
-                    **self._build_options(credentials, request_headers),
+                    self.access.server + path + query,
+                    connect_s=DEADLINE_S,
+                    read_s=None,
+                    headers=[*request_headers.items(), *credentials.headers],
+                    body=content,
+                    context=self._choose_context(credentials),
+                    name=self.access.cluster.tls_server_name or "",
                 ) as response:
-                    if response.status != UNAUTHORIZED_STATUS and not may_be_foreign(response):
+                    if response.status_code != UNAUTHORIZED_STATUS and not may_be_foreign(response):
                         self._login.note_acceptance(credentials)
                         yield response
                         return
                     refusal = await self._read_refusal(response, credentials, f"{method} {path}")
-                if response.status != UNAUTHORIZED_STATUS:
+                if response.status_code != UNAUTHORIZED_STATUS:
                     raise refusal
                 self._login.note_refusal(credentials)
                 refused_credentials = credentials
@@ -165,34 +169,29 @@ class KubeApi:
                 if credentials == refused_credentials:  # Only other credentials are worth a second request.
                     reason = "; ".join(filter(None, (str(refusal), self._login.reread_failure)))
                     raise PlatformError(reason, UNAUTHORIZED_STATUS, retryable=True)
-        except (aiohttp.ClientError, OSError) as error:
+        except (HttpError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
-    async def _read_refusal(
-        self, response: aiohttp.ClientResponse, credentials: Credentials, what: str
-    ) -> PlatformError:
+    async def _read_refusal(self, response: ApiResponse, credentials: Credentials, what: str) -> PlatformError:
         """Return the error for a 401, a gateway's response or a refused WebSocket.
 
         A gateway's status says nothing about an object.
         """
-        raw = b""
-        with contextlib.suppress(caps.ExcessError, TimeoutError):
-            async with asyncio.timeout(MAX_WAIT_S):
-                raw = await http_body.read_body(_Raw(response), caps.KUBE_RESPONSE, MAX_REFUSAL_BYTES)
+        raw = await read_refusal_body(response)
         message = read_status_message(raw)
-        if response.status == UNAUTHORIZED_STATUS:
+        if response.status_code == UNAUTHORIZED_STATUS:
             responder = "a gateway" if may_be_foreign(response) else "the API server"
             reason = f"HTTP 401, {message or quote_body(raw) or 'Unauthorized'}"
             return PlatformError(
-                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", response.status, retryable=True
+                f"{responder} refuses {clean_line(credentials.origin)} ({reason})", response.status_code, retryable=True
             )
         if message is not None:
-            return PlatformError(f"{what}: {message}", response.status)
+            return PlatformError(f"{what}: {message}", response.status_code)
         return PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
-    def _read_answer(self, response: aiohttp.ClientResponse, raw: bytes, what: str) -> Any:
+    def _read_answer(self, response: ApiResponse, raw: bytes, what: str) -> Any:
         """Return the decoded body. Raises PlatformError with the server's own message for a refusal."""
-        if response.status < 400:
+        if response.status_code < 400:
             try:
                 return json_text.decode_json(raw, caps.KUBE_RESPONSE) if raw else None
             except caps.ExcessError:
@@ -200,9 +199,9 @@ class KubeApi:
             except ValueError:
                 pass
         elif (message := read_status_message(raw)) is not None:
-            raise PlatformError(f"{what}: {message}", response.status)
-        elif response.status == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
-            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", response.status)
+            raise PlatformError(f"{what}: {message}", response.status_code)
+        elif response.status_code == NOT_FOUND_STATUS:  # the API server has no Status for a path that it does not know
+            raise PlatformError(f"{what}: {quote_body(raw) or 'HTTP 404'}", response.status_code)
         raise PlatformError(describe_foreign_answer(self.access, response, raw), retryable=True)
 
     @contextlib.asynccontextmanager
@@ -210,95 +209,53 @@ class KubeApi:
         self, path: str, parameters: Mapping[str, str], protocol: str
     ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
         """Yield a WebSocket that the API server connects with a pod. Raises PlatformError."""
-        import aiohttp
+        from .websocket import NoUpgradeError, WebSockets
 
         credentials = await self._login.wait_for_credentials()
+        self._websockets = self._websockets or WebSockets(self.access, DEADLINE_S)
         try:
-            async with self._get_session().ws_connect(
-                self.access.server + path,
-                params=parameters,
-                protocols=(protocol,),
-                timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_DEADLINE_S),
-                **self._build_options(credentials, {}),
-            ) as connection:
+            async with self._websockets.connect(path, parameters, protocol, credentials) as connection:
                 yield connection
-        except _NoUpgradeError as refused:
-            with contextlib.closing(refused.answer) as response:
+        except NoUpgradeError as response:
+            with contextlib.closing(response):
                 refusal = await self._read_refusal(response, credentials, path)
-            if response.status == UNAUTHORIZED_STATUS:
+            if response.status_code == UNAUTHORIZED_STATUS:
                 self._login.note_refusal(credentials)
             raise refusal from None
-        except (aiohttp.ClientError, OSError) as error:
+        except (HttpError, OSError) as error:
             raise self._build_failure(error, credentials) from error
 
-    def _build_options(self, credentials: Credentials, headers: Mapping[str, str]) -> dict[str, Any]:
-        return {
-            "headers": [*headers.items(), *credentials.headers],
-            "ssl": credentials.tls or True,
-            "server_hostname": (self.access.cluster.tls_server_name or None) if credentials.tls else None,
-            "proxy": None if self._is_socks else self.access.proxy,
-        }
+    def _choose_context(self, credentials: Credentials) -> ssl.SSLContext | None:
+        if not self.access.server.startswith("https://"):
+            return None
+        return credentials.tls or NO_TLS.get_context(self.access.server)
 
     def _build_failure(self, error: Exception, credentials: Credentials) -> PlatformError:
         if isinstance(error.__cause__ or error, ssl.SSLError):
             self._login.note_refusal(credentials)  # a certificate may have been replaced in its file
         return PlatformError(describe_connection_error(self.access, error), retryable=True)
 
-    def _get_session(self) -> aiohttp.ClientSession:
-        import aiohttp
-
-        from .proxy import SocksConnector
-
-        if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=SocksConnector(self.access.proxy or "", KEEPALIVE_S)
-                if self._is_socks
-                else aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEPALIVE_S),
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=DEADLINE_S),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                auto_decompress=False,
-                middlewares=(_demand_upgrade,),
-            )
-        return self._session
-
     async def close(self) -> None:
         """Close all connections, and end a plugin that still runs. Idempotent."""
         await self._login.close()
-        session = self._session
-        self._session = None
-        if session is not None:
-            await session.close()
+        await self._pool.close()
+        websockets = self._websockets
+        self._websockets = None
+        if websockets is not None:
+            await websockets.close()
 
 
-class _NoUpgradeError(Exception):
-    """The response to a request for a WebSocket that is none."""
-
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
-        self.answer = response
-
-
-async def _demand_upgrade(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """Raise _NoUpgradeError before aiohttp follows a redirect of a WebSocket, or drops the words of a refusal."""
-    response = await send(request)
-    if "Upgrade" in request.headers and response.status != SWITCHING_STATUS:
-        raise _NoUpgradeError(response)
-    return response
+async def read_refusal_body(response: ApiResponse) -> bytes:
+    """Return the beginning of a body; nothing if it is compressed or late."""
+    with contextlib.suppress(caps.ExcessError, TimeoutError):
+        async with asyncio.timeout(MAX_WAIT_S):
+            return await http_body.read_body(response, caps.KUBE_RESPONSE, MAX_REFUSAL_BYTES)
+    return b""
 
 
-class _Raw:
-    """A response of aiohttp as `http_body` reads it."""
-
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
-        self.headers: Mapping[str, str] = response.headers
-        self._answer = response
-
-    def aiter_raw(self) -> AsyncIterator[bytes]:
-        return self._answer.content.iter_any()
-
-
-async def wait_as_asked(response: aiohttp.ClientResponse) -> None:
+async def wait_as_asked(response: ApiResponse) -> None:
     """Wait as long as a busy server asks for, and a little at random: requests refused together would meet again."""
-    wait_s = min(parse_int(response.headers.get("Retry-After", "")) or 1, MAX_WAIT_S)
+    wait_s = min(parse_int(response.headers.get("retry-after", "")) or 1, MAX_WAIT_S)
     await asyncio.sleep(wait_s * random.uniform(1.0, 1.25))
 
 

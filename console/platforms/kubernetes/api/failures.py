@@ -6,22 +6,29 @@ import html
 import os
 import re
 import ssl
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from console.boundary import caps, json_text
+from console.boundary.http_body import HttpResponse
+from console.boundary.http_parser import DisconnectedError, MalformedResponseError
+from console.boundary.http_proxy import ProxyError
 from console.boundary.shapes import read_mapping
 from console.model.text import clean_line
 
 from .config import KubeAccess
 from .proxy import describe_proxy
 
-if TYPE_CHECKING:
-    import aiohttp
-
 PROXY_LOGIN_STATUS = 407
 _GATEWAY_STATUSES = (502, 504)  # neither PD nor a store answers so, and the API server only with a Status
 _TITLE_PATTERN = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
 _TAG_PATTERN = re.compile(r"<[^<>]*>")
+
+
+class ApiResponse(HttpResponse, Protocol):
+    """The response to a request, or the refusal of a WebSocket."""
+
+    status_code: int
+    reason: str
 
 
 def read_status_message(raw: bytes) -> str | None:
@@ -33,21 +40,22 @@ def read_status_message(raw: bytes) -> str | None:
     return clean_line(str(body.get("message")), 400) if body.get("kind") == "Status" else None
 
 
-def may_be_foreign(response: aiohttp.ClientResponse) -> bool:
+def may_be_foreign(response: ApiResponse) -> bool:
     """Return whether status or type of a response are those of a gateway: a redirect, a page, a failure to pass on."""
-    is_redirect = 300 <= response.status < 400
-    return is_redirect or response.status in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES) or "html" in response.content_type
+    is_redirect = 300 <= response.status_code < 400
+    is_page = "html" in response.headers.get("content-type", "").partition(";")[0].lower()
+    return is_redirect or is_page or response.status_code in (PROXY_LOGIN_STATUS, *_GATEWAY_STATUSES)
 
 
-def describe_foreign_answer(access: KubeAccess, response: aiohttp.ClientResponse, raw: bytes) -> str:
+def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: bytes) -> str:
     """Return who answered in the API server's place, and its words."""
-    if location := response.headers.get("Location"):
+    if location := response.headers.get("location"):
         content = f"a redirect to {clean_line(location.partition('?')[0], 200)}, which is not followed"
     else:
         content = quote_body(raw) or clean_line(response.reason or "no text", 100)
-    is_proxy = access.proxy and (response.status == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
+    is_proxy = access.proxy and (response.status_code == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
     responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
-    return f"{responder} answers in place of Kubernetes with HTTP {response.status}: {content}"
+    return f"{responder} answers in place of Kubernetes with HTTP {response.status_code}: {content}"
 
 
 def quote_body(raw: bytes) -> str:
@@ -62,17 +70,11 @@ def quote_body(raw: bytes) -> str:
 
 def describe_connection_error(access: KubeAccess, error: Exception) -> str:
     """Return why a request got no response."""
-    import aiohttp
-
-    from .proxy import SocksError
-
     proxy = describe_proxy(access.proxy or "")
     reason = _describe_cause(error)
-    if isinstance(error, aiohttp.ClientHttpProxyError):
-        return (
-            f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {clean_line(error.message)}"
-        )
-    if isinstance(error, aiohttp.ClientProxyConnectionError | SocksError):
+    if isinstance(error, ProxyError) and error.status is not None:
+        return f"the proxy {proxy} refuses to connect to {access.server}: HTTP {error.status} {reason}"
+    if isinstance(error, ProxyError):
         return f"the proxy {proxy} cannot be used: {reason}"
     if proxy:
         return f"the API server at {access.server} cannot be reached through the proxy {proxy}: {reason}"
@@ -81,10 +83,6 @@ def describe_connection_error(access: KubeAccess, error: Exception) -> str:
 
 
 def _describe_cause(error: BaseException) -> str:
-    import aiohttp
-
-    if isinstance(error, aiohttp.ClientPayloadError):
-        return "the connection was cut"
     cause = error if isinstance(error, ssl.SSLError) and error.__cause__ is None else error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         field = "tls-server-name" if "mismatch" in cause.verify_message else "certificate-authority"
@@ -93,6 +91,10 @@ def _describe_cause(error: BaseException) -> str:
         return f"TLS failed: {str(cause.reason or cause).lower().replace('_', ' ')}"
     if isinstance(cause, ConnectionError) and cause.errno:
         return os.strerror(cause.errno).lower()
-    if isinstance(error, aiohttp.ClientResponseError):  # its own text has the whole request
-        return f"the answer is not HTTP ({clean_line(' '.join(error.message.split()), 100)})"
-    return clean_line(str(error) or type(error).__name__, 200)
+    if isinstance(cause, DisconnectedError):
+        return "the connection was cut"
+    if isinstance(cause, MalformedResponseError):
+        return f"the answer is not HTTP ({clean_line(str(cause), 100)})"
+    if isinstance(cause or error, TimeoutError):
+        return "no answer in time"
+    return clean_line(str(error) or type(cause or error).__name__, 200)

@@ -12,8 +12,8 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
-import h11
-
+from console.boundary.http_parser import DisconnectedError, MalformedResponseError, ResponseParser
+from console.boundary.http_request import encode_request
 from console.boundary.signed_request import is_foreign_user
 from console.model.platform import PlatformError
 
@@ -43,7 +43,9 @@ class PodTunnel:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
-        self._http = h11.Connection(h11.CLIENT)
+        self.is_answering = False  # whether a response, or the rest of one, is still to come
+        self._response = ResponseParser()
+        self._is_reusable = True
         self._socket: aiohttp.ClientWebSocketResponse | None = None
         self._pieces: asyncio.Queue[bytes] = asyncio.Queue(MAX_WAITING_PIECES)  # an empty one only wakes the reader
         self._end: Exception | None = None
@@ -57,12 +59,7 @@ class PodTunnel:
     @property
     def is_ready(self) -> bool:
         """Whether it can take a request."""
-        return self._end is None and self._http.our_state is h11.IDLE
-
-    @property
-    def is_answering(self) -> bool:
-        """Whether a response, or the rest of one, is still to come."""
-        return self._http.our_state is not h11.IDLE and self._http.their_state in (h11.SEND_RESPONSE, h11.SEND_BODY)
+        return self._end is None and self._is_reusable
 
     async def shake_hands(self) -> None:
         """Wait for the port-forward, and do the TLS handshake."""
@@ -76,34 +73,39 @@ class PodTunnel:
             finally:
                 await self._flush()
 
-    async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> h11.Response:
+    async def send_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> ResponseParser:
         """Send a request and return the head of its response."""
-        length = {"Content-Length": str(len(body))} if body or method != "GET" else {}
-        head = h11.Request(method=method, target=target, headers=[*{"Host": self._host, **headers, **length}.items()])
-        self._tls.write(b"".join(self._http.send(e) or b"" for e in (head, h11.Data(body), h11.EndOfMessage())))
+        self._tls.write(encode_request(method, target, self._host, headers.items(), body))
+        self._response = ResponseParser(method)
+        self._is_reusable = False
+        self.is_answering = True
         await self._flush()
-        while not isinstance(event := await self._read_event(), h11.Response):
-            continue
-        return event
+        while not self._response.status_code:
+            await self._parse_next_bytes()
+        return self._response
 
     async def read_body(self) -> AsyncIterator[bytes]:
         """Yield what is left of the response's body."""
         while self.is_answering:
-            if isinstance(event := await self._read_event(), h11.Data):
-                yield bytes(event.data)
-        if self._http.our_state is self._http.their_state is h11.DONE:
-            self._http.start_next_cycle()
+            if self._response.unread_bytes:
+                yield self._response.take_body()
+            elif self._response.is_complete:
+                self.is_answering = False
+                self._is_reusable = self._response.keeps_alive
+            else:
+                await self._parse_next_bytes()
 
-    async def _read_event(self) -> object:
+    async def _parse_next_bytes(self) -> None:
         try:
-            while (event := self._http.next_event()) is h11.NEED_DATA:
-                try:
-                    self._http.receive_data(self._tls.read(PIECE_SIZE))
-                except ssl.SSLWantReadError:
-                    await self._receive_piece()
-        except h11.RemoteProtocolError as error:
+            if data := self._tls.read(PIECE_SIZE):
+                self._response.feed(data)
+            else:
+                self._response.feed_eof()
+        except ssl.SSLWantReadError:
+            await self._receive_piece()
+        except (DisconnectedError, MalformedResponseError) as error:
+            self.is_answering = False
             raise ConnectionResetError(str(error)) from error
-        return event
 
     async def _receive_piece(self) -> None:
         if self._end is not None and self._pieces.empty():

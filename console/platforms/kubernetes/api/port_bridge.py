@@ -24,7 +24,7 @@ from console.model.observation import PROXY_FORBIDS, PROXY_UNREACHABLE
 from console.model.platform import PlatformError
 from console.tikv.tls import NO_TLS, PLAIN_TO_TLS
 
-from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi
+from .client import FORBIDDEN_STATUS, TOO_MANY_REQUESTS, KubeApi, read_refusal_body
 from .failures import read_status_message
 from .pod_tunnel import TUNNEL_PROTOCOL, forward_connection, is_tls_port
 from .tunnel_pool import NO_POD_STATUSES, TunnelPool
@@ -150,18 +150,18 @@ class _ProxyWay:
         async with self._api.open(
             request.method, path, body or None, headers=headers, waits_for_login=False
         ) as response:
-            if response.status < 400:
+            if response.status_code < 400:
                 self._next_check = math.inf
-                return await _return_answer(request, response.status, response.headers, response.content.iter_any())
-            raw = await response.content.read(4096)
+                return await _return_answer(request, response.status_code, response.headers, response.aiter_raw())
+            raw = await read_refusal_body(response)
         message = read_status_message(raw)
-        if response.status == TOO_MANY_REQUESTS:
-            raise PlatformError("the API server refuses requests as too many", response.status)
+        if response.status_code == TOO_MANY_REQUESTS:
+            raise PlatformError("the API server refuses requests as too many", response.status_code)
         if message is None:  # the pod's own error
-            return web.Response(status=response.status, body=raw[: caps.MAX_TEXT_LENGTH])
+            return web.Response(status=response.status_code, body=raw[: caps.MAX_TEXT_LENGTH])
         if _NOT_REACHED not in message:
-            if response.status not in NO_POD_STATUSES:
-                raise PlatformError(message, response.status)
+            if response.status_code not in NO_POD_STATUSES:
+                raise PlatformError(message, response.status_code)
         elif not any(word in message for word in _CLOSED_WORDS):
             await asyncio.sleep(MAX_SILENCE_S)
         elif await self._check_tls():
@@ -199,8 +199,7 @@ async def _pass_by_tunnel(
                     raise
                 may_repeat = False
                 continue
-            response_headers = {name.decode(): value.decode("latin-1") for name, value in head.headers}
-            return await _return_answer(request, head.status_code, response_headers, tunnel.read_body())
+            return await _return_answer(request, head.status_code, head.headers, tunnel.read_body())
 
 
 async def _return_answer(

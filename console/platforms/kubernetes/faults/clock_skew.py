@@ -92,7 +92,7 @@ async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:
         if date == before:
             return None
     async with _explain_failure("the API server"), lab.pods.api.open("GET", "/version") as response:
-        return date - _parse_date(response.status, response.headers)
+        return date - _parse_date(response.status_code, response.headers)
 
 
 async def _read_pod_date(lab: KubeLab, undo: ChaosUndo) -> float:
