@@ -15,7 +15,16 @@ from console.cluster import fold
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_LOG_KIND
 from console.model.incident import Finding, Incident
-from console.model.observation import CONSOLE, FORGOTTEN_KIND, LAB, PLATFORM_SOURCES, YCSB, Observation, is_urgent
+from console.model.observation import (
+    CONSOLE,
+    FORGOTTEN_KIND,
+    LAB,
+    PLATFORM_SOURCES,
+    YCSB,
+    Observation,
+    UrgencyFilter,
+    is_urgent,
+)
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.names import find_role
 
@@ -104,6 +113,7 @@ class Detection:
         self.blind = blind
         self.cluster = Cluster(sparse=sparse)
         self._detectors = [make() for make in DETECTORS]
+        self._urgency = UrgencyFilter()
         self._ledger = Ledger()
         self._fusion = Fusion()
         self._last_run_t = self._last_full_run_t = 0.0
@@ -150,7 +160,7 @@ class Detection:
             self._ledger.clear_component(obs.data)
         if obs.kind in ("event", CRASH_LOG_KIND):  # a death is evaluated at once in a cluster of any size
             self._last_full_run_t = -math.inf
-        self._has_news = self._has_news or is_urgent(obs)
+        self._has_news = self._urgency.is_urgent(obs) or self._has_news
         self._has_store_news = self._has_store_news or _is_store_news(obs)
         if obs.t - self._last_run_t < self._choose_interval():
             return has_changed

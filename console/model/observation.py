@@ -57,6 +57,28 @@ def is_urgent(obs: Observation) -> bool:
     return is_response and obs.data.get("status") != 200
 
 
+URGENT_FAILURES = 8  # of one request in a row; the detectors have drawn their conclusions by then
+
+
+class UrgencyFilter:
+    """Tells the urgent observations of one stream. A request that keeps failing in the same way is no longer urgent."""
+
+    def __init__(self) -> None:
+        self._failures: dict[tuple[str, str], tuple[object, int]] = {}  # by source and kind: the failure, and how often
+
+    def is_urgent(self, obs: Observation) -> bool:
+        """Take the next observation, and return whether it needs a look at once."""
+        last_failure, count = self._failures.pop((obs.src, obs.kind), (None, 0))
+        if not is_urgent(obs):
+            return False
+        failure = (obs.data.get("error") or obs.data.get("status")) if isinstance(obs.data, dict) else None
+        if obs.src in PLATFORM_SOURCES or failure is None:
+            return True
+        count = count + 1 if failure == last_failure else 1
+        self._failures[obs.src, obs.kind] = failure, count
+        return count <= URGENT_FAILURES
+
+
 class Reach(StrEnum):
     """The result of a request to a process; detection treats each of them differently."""
 

@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 BEAT_S = 0.25
+REST_BEAT_S = 1.0  # of all that other work while nothing happens
 POLL_PERIOD_S = 2 * BEAT_S  # between two moments at which questions begin
 
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from .cluster import Cluster, PdRegion, PdStore
+from .cluster import Cluster, PdRegion, PdStore, RegionList
 from .component import natural_sort_key
 from .component_health import is_unable_to_lead
 
@@ -21,6 +21,15 @@ def hash_placement(cluster: Cluster) -> int | None:
     """Return a number that changes with any store's count of leaders or regions; None if PD has reported none."""
     counts = frozenset((s.pd.id, s.pd.leaders or 0, s.pd.regions or 0) for s in cluster.stores.values() if s.pd)
     return hash(counts) if counts else None
+
+
+def have_moved(before: RegionList, after: RegionList) -> bool:
+    """Return whether two lists differ in their regions, leaders or voters."""
+
+    def list_places(regions: RegionList) -> list[object]:
+        return [(region.id, region.leader, region.voters) for region in regions.regions]
+
+    return list_places(before) != list_places(after)
 
 
 class MoveSeries(Struct, frozen=True):

@@ -291,6 +291,12 @@ class SessionApi(Capabilities, Protocol):
     def relax_polling(self, relaxed: bool) -> None:
         """Poll the cluster less often while the operator is idle and the cluster calm."""
 
+    def defer_for_key(self) -> None:
+        """Let a key that the operator has pressed go before the observations."""
+
+    async def wait_for_news(self, timeout_s: float) -> None:
+        """Wait for the next event, at most so many real seconds."""
+
     def watch_regions(self, is_watching: bool) -> None:
         """Begin or end to watch the regions, in pairs of calls; PD is asked for them while anybody does."""
 

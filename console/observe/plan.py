@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
@@ -10,8 +11,7 @@ from msgspec import Struct, field
 
 from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role
-from console.model.observation import CONSOLE, Observation, is_urgent
-from console.model.own_process import calculate_beat_delay
+from console.model.observation import CONSOLE, Observation
 from console.model.platform import load_traits
 from console.model.region_health import hash_placement
 from console.tikv.pd_client import PdClient
@@ -19,6 +19,7 @@ from console.tikv.tls import NO_TLS, TlsAccess
 
 from . import probe
 from .addresses import ComponentAddresses
+from .buffer import ObservationBuffer
 from .clock import Clock
 from .crash_log import CrashLogSource
 from .host_pressure import HostSource
@@ -31,51 +32,7 @@ from .supervised_source import Emit, HealthReporter, Tasks
 from .tikv import ServerProbe
 from .ycsb import YcsbSource
 
-# A buffer that passes observations on in groups, because processing them together costs a third of the time.
-# Important observations are passed on at once.
-
-BUFFER_S = 0.03  # real seconds; the responses to all requests of one beat arrive within this time
-URGENT_FAILURES = 8  # of one request in a row; further ones are no news
-BEFORE_BEAT_S = 0.003  # time reserved for processing, so that the next requests are not delayed
-
-
-class ObservationBuffer:
-    """The buffer between the sources and the receiver of their observations, which keeps their order."""
-
-    def __init__(self, emit: Emit, rests: Callable[[], bool] = lambda: False) -> None:
-        self._emit = emit
-        self._rests = rests  # returns whether observations may wait for the next beat
-        self._waiting: list[Observation] = []
-        self._timer: asyncio.TimerHandle | None = None
-        self._failures: dict[tuple[str, str], int] = {}  # in a row, by source and kind
-
-    def add(self, obs: Observation) -> None:
-        """Add an observation."""
-        self._waiting.append(obs)
-        if self._count_failures(obs) <= URGENT_FAILURES and is_urgent(obs):
-            self.flush()
-        elif self._timer is None:
-            together_s = calculate_beat_delay(BUFFER_S) - BEFORE_BEAT_S if self._rests() else BUFFER_S
-            self._timer = asyncio.get_running_loop().call_later(together_s, self.flush)
-
-    def _count_failures(self, obs: Observation) -> int:
-        before = self._failures.pop((obs.src, obs.kind), 0)
-        if not isinstance(obs.data, dict) or "error" not in obs.data:
-            return 0
-        self._failures[obs.src, obs.kind] = before + 1
-        return before + 1
-
-    def flush(self) -> None:
-        """Pass on all waiting observations."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-        pending = self._waiting
-        self._waiting = []
-        for obs in pending:
-            self._emit(obs)
-
-
+LOG = logging.getLogger(__name__)
 STATUS_DEADLINE_S = 1.0
 STATUS_SEARCH_PERIOD_S = 10.0
 SQL_LIST_PERIOD_S = 10.0  # a lease lasts 45 s
@@ -114,10 +71,10 @@ class Sources:
             lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls),
             lambda: self.asks_in_round,
         )
-        self._gathered = ObservationBuffer(emit, lambda: self._pace.poll_rate is PollRate.IDLE)
+        self._buffer = ObservationBuffer(emit, lambda: self._pace.poll_rate is PollRate.IDLE)
         self._plan = plan
         self._clock = clock
-        self._emit = self._gathered.add
+        self._emit = self._buffer.add
         self._leader = leader
         self._status_addresses = status_addresses
         self._suspects = suspects
@@ -172,6 +129,10 @@ class Sources:
         """Set whether the operator is idle: then a calm cluster is asked less often."""
         self._pace.set_operator_idle(idle)
 
+    def defer_for_key(self) -> None:
+        """Let a key of the operator go before the observations."""
+        self._buffer.defer_for_key()
+
     async def wait_for_crash_log(self) -> None:
         """Wait until it is known of every server that has ended whether it left a crash log."""
         if self._crash_log is not None:
@@ -212,12 +173,16 @@ class Sources:
         await self._tasks.close()
         if self._crash_log is not None:
             await self._crash_log.close()
-        self._gathered.flush()
+        self._buffer.flush()
         await self.pd.close()
 
     async def _emit_ticks(self) -> None:
         """Emit how late the event loop is, which tells how reliable all other measured times are."""
+        logged_rate = None
         while True:
+            if self._pace.poll_rate is not logged_rate:
+                logged_rate = self._pace.poll_rate
+                LOG.debug("poll rate %s", logged_rate.name)
             due = await self._clock.sleep_until_due(self._clock.now(), self._pace.get_period(Poll.TICK))
             now = self._clock.now()
             lag = max(0.0, (now - due) / self._clock.speed) * 1000

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from console.faults.actor import Actor
 from console.faults.platform import Sweep, describe_sweep, get_platform
 from console.model.fault import DETACHED_OWNER
-from console.model.own_process import calculate_beat_delay
+from console.model.own_process import REST_BEAT_S, calculate_beat_delay
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
 from console.model.text import pluralize
@@ -19,11 +19,10 @@ from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
 
-BEAT_S = 0.5
+BEAT_S = 0.5  # while a fault is live, whose end may be due
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
 RENEW_EVERY_S = 5.0  # by the clock, because the beats of a starved console are long
-REFRESH_EVERY_BEATS = 2
-REFRESH_ANYWAY_BEATS = 10  # even if no other process has written
+REFRESH_ANYWAY_BEATS = 10  # the journal is read even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
 
 
@@ -156,14 +155,13 @@ class LabSupervisor:
         renewed_at = time.monotonic()
         numbers = itertools.count()
         while True:
-            await asyncio.sleep(calculate_beat_delay(BEAT_S))
+            await asyncio.sleep(calculate_beat_delay(BEAT_S if self._actor.live else REST_BEAT_S))
             beat += 1
             try:
                 if self._has_lease and time.monotonic() - renewed_at >= RENEW_EVERY_S:
                     renewed_at = time.monotonic()
                     await self._renew_lease(session)
-                if beat % REFRESH_EVERY_BEATS == 0:
-                    await self._refresh_journal(anyway=beat % REFRESH_ANYWAY_BEATS == 0)
+                await self._refresh_journal(anyway=beat % REFRESH_ANYWAY_BEATS == 0)
             except (StorageError, PlatformError) as error:
                 self._warn_once(session, str(error))
             for work in session.collect_due_reverts():

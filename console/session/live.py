@@ -21,6 +21,7 @@ from console.model.observation import Observation
 from console.model.own_process import BEAT_S
 from console.model.platform import PlatformError
 from console.model.private_text import hide_private
+from console.model.region_health import have_moved
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted, SessionEvent
 from console.model.text import clean_line
@@ -205,7 +206,7 @@ class Session:
             self.resources.recording.write(obs, cleaned=True)
         pipeline = self.resources.pipeline
         earlier_events = self.timeline.events
-        earlier_incidents = pipeline.detection.incidents
+        earlier_regions = pipeline.cluster.region_list
         has_changed = pipeline.feed(obs)
         if obs.kind.startswith("stats/"):
             self.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
@@ -214,8 +215,8 @@ class Session:
             self._report_incidents()
         if has_changed or obs.kind == "tick":
             self._follow_incidents()
-        has_news = pipeline.detection.incidents is not earlier_incidents or self.timeline.events is not earlier_events
-        self.changes.note_change(news=has_news or obs.kind == REGION_LIST_KIND)
+        have_regions_moved = obs.kind == REGION_LIST_KIND and have_moved(earlier_regions, pipeline.cluster.region_list)
+        self.changes.note_change(news=have_regions_moved or self.timeline.events is not earlier_events)
 
     def _report_incidents(self) -> None:
         """Pass the changes of the incidents to the sinks."""
@@ -274,6 +275,14 @@ class Session:
     def relax_polling(self, relaxed: bool) -> None:
         """Poll less often while the operator is idle and the cluster healthy."""
         self.sources.set_operator_idle(relaxed)
+
+    def defer_for_key(self) -> None:
+        """Let a key that the operator has pressed go before the observations."""
+        self.sources.defer_for_key()
+
+    async def wait_for_news(self, timeout_s: float) -> None:
+        """Wait for the next event, at most so many real seconds."""
+        await self.changes.wait_for_news(timeout_s)
 
     def watch_regions(self, is_watching: bool) -> None:
         """Begin or end to watch the regions; PD is asked for them while anybody does."""

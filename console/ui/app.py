@@ -19,7 +19,6 @@ from textual.message_pump import MessagePump
 from console.extras import load_extra
 from console.log import LOG_FILE
 from console.model.consistency import CHECKED_COMPONENT
-from console.model.own_process import calculate_beat_delay
 from console.model.session_api import SessionApi
 from console.model.text import clean_block, clean_line
 from console.model.view import DrillEntry, TimelineEvent, View
@@ -174,13 +173,13 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         self.session = self.shutdown.session = session
         self._feed = ViewFeed(session)
         self.tick()
-        self.run_worker(self._poll_feed(), name="feed", group="feed", exclusive=True)
+        self.run_worker(self._poll_feed(self._feed), name="feed", group="feed", exclusive=True)
         self.current.refresh_chrome()
         self.set_timer(PRELOAD_DELAY_S, self.operator.preload_revert_dialog)
         if self.operator.kill_requested:
             self.operator.pull_kill_switch()
 
-    async def _poll_feed(self) -> None:
+    async def _poll_feed(self, feed: ViewFeed) -> None:
         """Draw a newer view as often as there may be one.
 
         The loop keeps the common beat, which a Textual timer would not.
@@ -190,7 +189,7 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
             if number < FIRST_CHECKS and self.view.cluster.leader is None:  # the first answers do not wait for a beat
                 await asyncio.sleep(FIRST_CHECK_PERIOD_S)
             else:
-                await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
+                await feed.wait_for_turn(period_s)
             if self.is_exiting:
                 return  # the app is exiting and removes its screens
             self.tick()
@@ -307,6 +306,11 @@ class ConsoleApp(ScreenApp, inherit_bindings=False):
         await run_command(self, message.text)
 
     # actions
+
+    def defer_for_key(self) -> None:
+        """Let a key that has arrived go before the session's observations."""
+        if self.session is not None:
+            self.session.defer_for_key()
 
     def pull_kill_switch(self) -> None:
         """Revert everything. Works from any thread, even if the event loop is busy."""

@@ -5,11 +5,12 @@ Events are drawn at once, new figures once a second while something goes on, and
 
 from __future__ import annotations
 
+import asyncio
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from console.model.own_process import BEAT_S
+from console.model.own_process import BEAT_S, REST_BEAT_S, calculate_beat_delay
 from console.model.session_api import SessionApi
 from console.model.view import View
 
@@ -65,6 +66,13 @@ class ViewFeed:
     def note_input(self) -> None:
         """Note an action of the operator, so that its effects are drawn at once."""
         self._last_input_at = self._session.now()
+
+    async def wait_for_turn(self, period_s: float) -> None:
+        """Wait until there may be a new frame: for one period, and at rest for the clock's next second or an event."""
+        if self._relaxed and period_s < REST_BEAT_S:
+            await self._session.wait_for_news(calculate_beat_delay(REST_BEAT_S))
+        else:
+            await asyncio.sleep(calculate_beat_delay(period_s) if period_s >= CHECK_PERIOD_S else period_s)
 
     def poll_frame(self) -> Frame | None:
         """Return the frame to draw, or None if the one on screen is still right."""
@@ -127,7 +135,7 @@ class ViewFeed:
 
 def _find_clock_second(now: float) -> int:
     """Return the second to show. It changes at a time when no source is being polled."""
-    return int(now - BEAT_S)
+    return int(now - BEAT_S / 2)
 
 
 def _is_active(view: View) -> bool:

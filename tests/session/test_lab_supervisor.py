@@ -227,7 +227,7 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
         nonlocal count
         count += 1
         refreshed.append(hands.refreshed)
-        return count > 2 * lab_supervisor.REFRESH_EVERY_BEATS
+        return count > 2
 
     await run_beats(mine, kept, monkeypatch, count_refreshes)
     assert refreshed[-1] == 1, "the first time, and not again"
@@ -312,5 +312,6 @@ async def test_helpers_that_come_late_are_found_too(db: Database, monkeypatch: p
     monkeypatch.setattr(orphans, "sweep_helpers", sweep_helpers)
     monkeypatch.setattr(lab_supervisor, "SWEEP_EVERY_S", 0.0)
     await mine.claim_lease()
+    await mine.sweep_leftovers(kept)
     await mine.keep_sweeping(kept)
     assert kept.notes == [("warn", "found helper container chx, which no live injection needs; removed")]

@@ -13,6 +13,7 @@ from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
+from console.model.own_process import BEAT_S
 from console.model.session_api import Demo, Live, Transport, UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import ComponentDetails, ExperimentEntry, View
@@ -184,6 +185,12 @@ class FakeSession:
 
     def relax_polling(self, relaxed: bool) -> None:
         self.eased = relaxed
+
+    def defer_for_key(self) -> None:
+        pass
+
+    async def wait_for_news(self, timeout_s: float) -> None:
+        await asyncio.sleep(min(timeout_s, BEAT_S))
 
     def watch_regions(self, is_watching: bool) -> None:
         self._record("watch_regions", is_watching)

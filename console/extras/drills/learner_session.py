@@ -65,6 +65,8 @@ class LearnerSession:
         self._drill = drill
         self.now = session.now
         self.relax_polling = session.relax_polling
+        self.defer_for_key = session.defer_for_key
+        self.wait_for_news = session.wait_for_news
         self.watch_regions = session.watch_regions
         self.set_own_reads = session.set_own_reads
         self.cancel_diagnosis = session.cancel_diagnosis

@@ -49,6 +49,13 @@ class ShownSession:
     def relax_polling(self, relaxed: bool) -> None:
         """Do nothing: there is no polling."""
 
+    def defer_for_key(self) -> None:
+        """Do nothing: there are no sources."""
+
+    async def wait_for_news(self, timeout_s: float) -> None:
+        """Wait for the whole time: the events of a record come with its clock."""
+        await asyncio.sleep(timeout_s)
+
     def watch_regions(self, is_watching: bool) -> None:
         """Do nothing: the regions are those that were recorded."""
 

@@ -166,6 +166,7 @@ class KeyQueue:
         return any(isinstance(r, Widget) and r.check_consume_key("a", "a") for r in self._list_receivers())
 
     async def _post_key(self, key: Message) -> None:
+        cast(InputApp, self._app).defer_for_key()
         await self._app._post_message(key)
         try:
             async with asyncio.timeout(KEY_DEADLINE_S):
@@ -197,8 +198,11 @@ async def _wait_for_queue(receiver: MessagePump) -> None:
         await asyncio.wait((handled_future, task), return_when=asyncio.FIRST_COMPLETED)
 
 
-class KillSwitchApp(Protocol):
-    """An app with a kill switch."""
+class InputApp(Protocol):
+    """An app that hears of input before Textual passes it on."""
+
+    def defer_for_key(self) -> None:
+        """Let a key that has arrived go before other work."""
 
     def pull_kill_switch(self) -> None:
         """Revert everything; called from another thread than the app's."""
@@ -276,7 +280,7 @@ class TerminalDriver(LinuxDriver):
         parser_thread = Thread(target=self._parse_input, args=(input_queue,), name="keys", daemon=True)
         parser_thread.start()
         try:
-            self._read_terminal(Keystrokes(cast(KillSwitchApp, self._app).pull_kill_switch), input_queue)
+            self._read_terminal(Keystrokes(cast(InputApp, self._app).pull_kill_switch), input_queue)
         finally:
             with suppress(Full):
                 input_queue.put(None, timeout=1.0)
