@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 ENVIRONMENTS_FOLDER = Path(".venv/others")
-PROGRAM_NAMES = ("posting", "harlequin")
+PROGRAM_NAMES = ("harlequin",)
 
 
 def install_programs() -> dict[str, list[str]]:

@@ -17,6 +17,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
+
 _ESCAPE = re.compile(rb"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07]*\x07|[PX^_].*?\x1b\\|[@-_])")
 # The question whether a terminal knows synchronized output, and the answer yes: frames then arrive whole.
 _SYNC_QUESTION, _SYNC_ANSWER = b"\x1b[?2026$p", b"\x1b[?2026;2$y"
@@ -27,8 +29,18 @@ class Cost:
     """Cost over a stretch of time: CPU in percent of a core, bytes a second to the terminal, and those bytes."""
 
     cpu_pct: float
+    children_cpu_pct: float  # the part of it that other processes of the program have used
     bytes_per_s: float
     output: bytes
+
+
+def read_cpu_ms(pid: int) -> float:
+    """Return the CPU time of a process by the scheduler's clock.
+
+    /proc/PID/stat charges a whole tick of 10 ms to the process that runs when the tick ends, which gave half as much
+    again here.
+    """
+    return time.clock_gettime((~pid << 3) | 2) * 1000
 
 
 class WatchedProgram:
@@ -117,22 +129,33 @@ class WatchedProgram:
         os.write(self._master, keys)
 
     def measure_cost(self, seconds: float) -> Cost:
-        """Return the CPU of the whole process and the bytes written, over a stretch of time."""
-        cpu, received, start = self.read_cpu_ms(), self.received, time.perf_counter()
+        """Return the CPU of the process and its children, and the bytes written, over a stretch of time."""
+        cpu, children_cpu = self.read_cpu_ms(), self._read_children_cpu_ms()
+        received, start = self.received, time.perf_counter()
         output = b""
         while time.perf_counter() - start < seconds:
             output += self.read(seconds - (time.perf_counter() - start))
             time.sleep(0.01)
         elapsed = time.perf_counter() - start
-        return Cost((self.read_cpu_ms() - cpu) / elapsed / 10, (self.received - received) / elapsed, output)
+        children_ms = sum(ms - children_cpu.get(pid, 0.0) for pid, ms in self._read_children_cpu_ms().items())
+        cpu_pct = (self.read_cpu_ms() - cpu + children_ms) / elapsed / 10
+        return Cost(cpu_pct, children_ms / elapsed / 10, (self.received - received) / elapsed, output)
+
+    @property
+    def age_ms(self) -> float:
+        """The time since the start."""
+        return (time.perf_counter() - self.began) * 1000
 
     def read_cpu_ms(self) -> float:
-        """Return the CPU time that all threads have used, in milliseconds.
+        """Return the CPU time that all threads have used, in milliseconds."""
+        return read_cpu_ms(self._process.pid)
 
-        It is the scheduler's clock of the process: /proc/PID/stat charges a whole tick of 10 ms to the process that
-        runs when the tick ends, which gave half as much again here.
-        """
-        return time.clock_gettime((~self._process.pid << 3) | 2) * 1000
+    def _read_children_cpu_ms(self) -> dict[int, float]:
+        times = {}
+        for child in psutil.Process(self._process.pid).children(recursive=True):
+            with contextlib.suppress(OSError):  # it has just ended
+                times[child.pid] = read_cpu_ms(child.pid)
+        return times
 
     def read_memory_mb(self) -> float:
         """Return the resident set in MB."""
