@@ -78,7 +78,7 @@ def read_layers() -> list[list[str]]:
     return [[package.strip() for package in layer.split("|")] for layer in order]
 
 
-def test_the_order_is_told_as_it_is_enforced() -> None:
+def test_documented_layers_match_the_enforced_ones() -> None:
     text = (ROOT / ARCHITECTURE).read_text(encoding="utf-8")
     found = _ORDER.search(text)
     assert found is not None
@@ -86,7 +86,7 @@ def test_the_order_is_told_as_it_is_enforced() -> None:
     assert reported == read_layers()
 
 
-def test_what_is_not_there_is_named() -> None:
+def test_missing_files_are_named() -> None:
     known = {"console/detect/fusion.py", "console/log.py", "tests/test_log.py"}
     assert list_missing("`detect/fusion.py`, `fusion.py`, `console/log.py`, tests and `tests/test_log.py`", known) == []
     assert list_missing("see console/detect/ledger.py, `ion.py` and `cluster/fusion.py`", known) == [

@@ -118,7 +118,7 @@ def _expand_numbers(rows: str) -> Iterator[int]:
 
 
 @pytest.mark.thorough
-def test_every_citation_leads_somewhere() -> None:
+def test_every_citation_resolves() -> None:
     repository = Repository(ROOT)
     wrong = [line for path, text in repository.read_citing_files() for line in list_unresolved(repository, path, text)]
     assert not wrong, "\n".join(["citations that lead nowhere:", *wrong])
@@ -162,7 +162,7 @@ def small(tmp_path: Path) -> Repository:
         "the recordings wander; a guide; our flight-record",
     ],
 )
-def test_what_is_there_resolves(small: Repository, text: str) -> None:
+def test_valid_citation_resolves(small: Repository, text: str) -> None:
     assert list_unresolved(small, "a.py", text) == []
 
 
@@ -186,5 +186,5 @@ def test_what_is_there_resolves(small: Repository, text: str) -> None:
         ("flight-record.md", ["a.py:1: flight-record.md: not in this repository"]),
     ],
 )
-def test_what_is_not_there_is_named(small: Repository, text: str, why: list[str]) -> None:
+def test_broken_citation_is_named(small: Repository, text: str, why: list[str]) -> None:
     assert list_unresolved(small, "a.py", text) == why

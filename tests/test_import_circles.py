@@ -31,7 +31,7 @@ def find_circles(imports: Mapping[str, frozenset[str]]) -> set[frozenset[str]]:
     return {frozenset(other for other in reach[m] if m in reach[other]) for m in imports if m in reach[m]}
 
 
-def test_a_circle_is_seen() -> None:
+def test_import_cycle_is_detected() -> None:
     imports = {
         "a": frozenset({"b"}),
         "b": frozenset({"c", "d"}),
@@ -43,7 +43,7 @@ def test_a_circle_is_seen() -> None:
 
 
 @pytest.mark.thorough
-def test_no_module_imports_what_imports_it() -> None:
+def test_no_new_import_cycle_exists() -> None:
     graph = grimp.build_graph("console", cache_dir=None, exclude_type_checking_imports=True)
     imports = {m: frozenset(graph.find_modules_directly_imported_by(m)) for m in graph.modules}
     found = find_circles(imports)

@@ -63,7 +63,7 @@ def test_the_log_is_private_and_begun_once(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "state").stat().st_mode) == 0o700
 
 
-def test_it_does_not_grow_without_a_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_size_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log, "MAX_BYTES", 1000)
     monkeypatch.setattr(log, "MAX_OLD_FILES", 2)
     log.start_logging(tmp_path)
@@ -84,7 +84,7 @@ def test_one_entry_is_bounded(tmp_path: Path) -> None:
     assert max(map(len, lines)) <= log.MAX_ENTRY
 
 
-def test_each_entry_is_a_line_of_json_with_the_word_of_its_intent(tmp_path: Path) -> None:
+def test_each_entry_is_a_json_line_with_its_correlation_id(tmp_path: Path) -> None:
     """The form is that of Loki."""
     log.start_logging(tmp_path)
     with use_correlation_id("abc123"):
@@ -101,9 +101,7 @@ def test_each_entry_is_a_line_of_json_with_the_word_of_its_intent(tmp_path: Path
     assert "correlation" not in last
 
 
-def test_a_folder_that_cannot_be_written_is_said_and_nothing_is_shown(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_unwritable_log_folder_is_reported_without_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "state").write_text("no folder")
     with pytest.raises(OSError, match=str(tmp_path / "state" / log.LOG_FILE)):
         log.start_logging(tmp_path / "state")
@@ -113,7 +111,7 @@ def test_a_folder_that_cannot_be_written_is_said_and_nothing_is_shown(
 
 
 @pytest.mark.parametrize(("debug", "asked", "steps"), [(False, "", 0), (True, "", 1), (False, "1", 1), (False, "0", 0)])
-def test_every_step_only_where_it_was_asked_for(
+def test_debug_entries_are_logged_only_on_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, debug: bool, asked: str, steps: int
 ) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_DEBUG", asked)

@@ -10,7 +10,7 @@ from tests.pages import DOCS_FOLDER, PAGES
 
 
 @pytest.mark.parametrize("name", PAGES)
-def test_the_page_is_true(name: str) -> None:
+def test_generated_page_is_current(name: str) -> None:
     assert (DOCS_FOLDER / name).read_text() == PAGES[name](), "`python -m tests.pages` writes it anew"
 
 

@@ -121,7 +121,7 @@ def test_every_word_of_an_answer_is_in_the_contract() -> None:
 
 
 @pytest.mark.parametrize("kind", SAME_AS)
-def test_who_answers_for_another_says_what_would_tell_them_apart(kind: str) -> None:
+def test_kind_that_shares_a_diagnosis_says_what_would_distinguish_it(kind: str) -> None:
     same = SAME_AS[kind]
     assert same.word in DIAGNOSIS_WORDS
     assert kind not in DIAGNOSIS_WORDS
@@ -149,7 +149,7 @@ def test_every_kind_can_be_scored(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
-def test_silence_is_right_only_of_what_shows_nothing(kind: str) -> None:
+def test_silence_scores_right_only_for_invisible_faults(kind: str) -> None:
     unseen = kind in SAME_AS and SAME_AS[kind].unseen
     assert score_answers(kind).faulty is not unseen
     lab = Observation(5.0, LAB, "inject", {"kind": kind, "target": "tikv1"})

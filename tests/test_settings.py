@@ -57,7 +57,7 @@ def test_a_number_may_have_a_unit() -> None:
         ("#" * 2_000_000, "too large for a settings file"),
     ],
 )
-def test_a_bad_file_is_one_line_with_its_place(text: str, said: str) -> None:
+def test_bad_file_is_a_one_line_error_with_its_path(text: str, said: str) -> None:
     get_config_path().write_bytes(text.encode("latin-1"))
     with pytest.raises(SettingsError) as error:
         load_settings()
@@ -66,14 +66,14 @@ def test_a_bad_file_is_one_line_with_its_place(text: str, said: str) -> None:
     assert "\n" not in str(error.value)
 
 
-def test_a_folder_in_its_place(tmp_path: Path) -> None:
+def test_folder_in_place_of_the_file_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "d").mkdir()
     with pytest.raises(SettingsError, match="d"):
         load_settings(tmp_path / "d")
 
 
 @pytest.mark.thorough
-def test_a_session_begins_without_what_only_some_ask_for() -> None:
+def test_session_starts_without_optional_imports() -> None:
     """Imports take time at every start, so there is no HTTP client, and there are no reports or experiments."""
     code = "import sys, console.session.live; print('\\n'.join(sys.modules))"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()

@@ -72,7 +72,7 @@ async def test_a_body_without_a_length_ends_with_its_connection(pool):
         assert await fetch(pool, f"http://{address.replace('127.0.0.1', 'localhost')}") == b"ab"
 
 
-async def test_a_response_that_nobody_requested_is_not_taken_for_the_next(pool):
+async def test_unsolicited_response_is_not_taken_for_the_next(pool):
     async with serve_in_turn(WHOLE + WHOLE.replace(b"ab", b"no"), WHOLE) as (url, connection_numbers):
         assert [await fetch(pool, url), await fetch(pool, url)] == [b"ab", b"ab"]
     assert connection_numbers == [0, 1]
@@ -139,7 +139,7 @@ async def test_a_proxy_gets_a_plain_request_with_its_whole_url():
     assert b"\r\nProxy-Authorization: Basic bWU6c2VjcmV0\r\n" in request
 
 
-def test_nothing_breaks_out_of_its_line():
+def test_url_parser_escapes_the_request_line():
     assert parse_url("http://[::1]:80/a b?c=%2F").target == "/a%20b?c=%2F"
     with pytest.raises(ValueError, match="not a valid address"):
         parse_url("http://host/\r\nA: b")

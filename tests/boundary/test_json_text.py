@@ -23,18 +23,18 @@ SMALL_CAP = Cap(1_000_000, 1000)
         ('"' + "x" * 1_000_001 + '"', "more than 1 MB"),
     ],
 )
-def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
+def test_json_beyond_the_limits_is_a_one_line_error(text: str, said: str) -> None:
     with pytest.raises(ExcessError, match=said):
         decode_json(text, SMALL_CAP)
 
 
 @pytest.mark.parametrize("text", ["", "NaN", "[Infinity]", "1e400", '"\\ud800"', "\udc80", '{"a":1', "9" * 5000])
-def test_what_is_no_json_is_a_value_error(text: str) -> None:
+def test_invalid_json_raises_value_error(text: str) -> None:
     with pytest.raises(ValueError, match=r"not JSON: .+"):
         decode_json(text, SMALL_CAP)
 
 
-def test_what_a_cluster_says_comes_in_as_it_is() -> None:
+def test_cluster_json_is_decoded_unchanged() -> None:
     said = {"id": 18446744073709551615, "t": 1_760_000_000_000_000_000, "x": [1.5, -3, None, True, {"a": "ü"}]}
     assert (
         decode_json('{"id":18446744073709551615,"t":1760000000000000000,"x":[1.5,-3,null,true,{"a":"ü"}]}', SMALL_CAP)

@@ -98,7 +98,7 @@ class ConsoleTerminal(Terminal):
 
 
 @pytest.mark.thorough
-def test_nothing_from_outside_gives_the_terminal_orders(pd: str) -> None:
+def test_external_text_sends_no_terminal_escapes(pd: str) -> None:
     with ConsoleTerminal("--pd", pd) as terminal:
         terminal.read_until("EVIL", TIMEOUT_S)
         terminal.read_until("is lost", TIMEOUT_S)

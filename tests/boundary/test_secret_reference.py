@@ -14,7 +14,7 @@ from tests.local_http import LocalHttp, LocalResponse, serve_http
 @pytest.mark.parametrize(
     "held", [{"data": {"data": {"pager": "pagerduty:abc12"}}}, {"data": {"pager": "pagerduty:abc12"}}], ids=["v2", "v1"]
 )
-def test_a_field_of_a_secret_in_vault(held: object) -> None:
+def test_vault_reference_resolves_to_its_field(held: object) -> None:
     vault = LocalHttp(LocalResponse(body=held))
     with serve_http(vault) as url:
         environ = {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"}
@@ -32,13 +32,13 @@ def test_a_field_of_a_secret_in_vault(held: object) -> None:
         (LocalResponse(0), "no answer"),
     ],
 )
-def test_what_vault_does_not_give_is_one_line(answer: LocalResponse, said: str) -> None:
+def test_vault_failure_is_a_one_line_error(answer: LocalResponse, said: str) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(MissingSecretError, match=said) as raised:
         resolve_secret("vault:secret/data/chaos#pager", {"VAULT_ADDR": url, "VAULT_TOKEN": "t0ken"})
     assert "\n" not in str(raised.value)
 
 
-def test_other_places(tmp_path: Path) -> None:
+def test_file_and_env_references_resolve(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("from a file\n")
     assert resolve_secret(f"secret:{tmp_path}/key") == "from a file"
     assert resolve_secret("env:KEY", {"KEY": "from outside"}) == "from outside"

@@ -32,7 +32,7 @@ CAP = Cap(10_000)
     ],
     ids=range(11),
 )
-def test_it_is_the_same_text(raw: bytes, tmp_path: Path) -> None:
+def test_every_encoding_gives_the_same_text(raw: bytes, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(raw)
     assert read_text_file(tmp_path / "file", CAP) == TEXT
 
@@ -48,7 +48,7 @@ def test_it_is_the_same_text(raw: bytes, tmp_path: Path) -> None:
     ],
     ids=range(5),
 )
-def test_what_cannot_be_told_is_refused(raw: bytes, said: str) -> None:
+def test_undecodable_file_is_refused(raw: bytes, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         decode_text(raw, CAP)
 

@@ -33,7 +33,7 @@ HOSTILE_ANSWERS = [
 
 
 @pytest.mark.parametrize(("first", "more", "said"), HOSTILE_ANSWERS)
-async def test_pd(first: bytes, more: bytes, said: str) -> None:
+async def test_hostile_pd_response_is_a_bad_answer(first: bytes, more: bytes, said: str) -> None:
     async with serve_bytes(first, more) as where:
         client = PdClient(use_fixed_members({}), deadline_s=10)
         answer = await client.request_member("pd0", f"http://{where}", "GET", "/stores")
@@ -43,7 +43,7 @@ async def test_pd(first: bytes, more: bytes, said: str) -> None:
 
 
 @pytest.mark.parametrize(("first", "more", "said"), HOSTILE_ANSWERS)
-async def test_the_engine(first: bytes, more: bytes, said: str) -> None:
+async def test_hostile_engine_response_is_an_error(first: bytes, more: bytes, said: str) -> None:
     async with serve_bytes(first, more) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=10)
         with pytest.raises(EngineError, match=said):
@@ -52,7 +52,7 @@ async def test_the_engine(first: bytes, more: bytes, said: str) -> None:
 
 
 @pytest.mark.parametrize("said", [b"[1]", b'{"a": 1}', b'[{"Names": 3}]', b"3", b"null"])
-async def test_an_engine_that_lists_what_is_no_container(said: bytes) -> None:
+async def test_invalid_container_list_is_an_engine_error(said: bytes) -> None:
     async with serve_bytes(JSON_HEADERS + b"\r\n" + said) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
         engine._api_version = "1.41"
@@ -71,7 +71,7 @@ async def test_an_error_keeps_the_name_of_a_container_whole(container: str, name
         await engine.close()
 
 
-async def test_an_answer_of_the_engine_that_trickles_in_is_given_up() -> None:
+async def test_trickling_engine_response_times_out() -> None:
     async with serve_bytes(ENDLESS_JSON, b" ", 0.01) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"), deadline_s=0.3)
         with pytest.raises(EngineError, match=r"within 0.3 s|more than 0.3 s"):
@@ -87,7 +87,7 @@ async def test_an_answer_of_the_engine_that_trickles_in_is_given_up() -> None:
         pytest.param(JSON_HEADERS + GZIP_HEADER + gzip.compress(b"\n" * 10_000_000), b"", "compressed", id="bomb"),
     ],
 )
-async def test_a_metrics_page(first: bytes, more: bytes, said: str) -> None:
+async def test_hostile_metrics_page_is_a_source_error(first: bytes, more: bytes, said: str) -> None:
     async with serve_bytes(first, more) as where:
         source = StoreMetricsSource("tikv0", lambda: f"http://{where}", Clock(), lambda _: None)
         connections = HttpConnections(NO_TLS)
@@ -97,12 +97,12 @@ async def test_a_metrics_page(first: bytes, more: bytes, said: str) -> None:
 
 
 @pytest.mark.parametrize("first", [b"HTTP/1.1 " + b"2" * 200_000, b"\x00" * 70_000 + b"\n"], ids=["long", "zeros"])
-async def test_a_status_port(first: bytes) -> None:
+async def test_hostile_status_response_is_a_bad_answer(first: bytes) -> None:
     async with serve_bytes(first) as where:
         assert (await probe.get(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
 
 
-async def test_an_answer_shorter_than_it_says_on_a_held_connection() -> None:
+async def test_truncated_response_on_a_kept_connection_is_an_error() -> None:
     async with serve_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc") as where:
         connection = probe.Connection(held=True)
         assert (await connection.send_request(f"http://{where}", "/status", 5))["error"] == "BadAnswer"
@@ -115,7 +115,7 @@ def test_a_stream_gives_whole_lines_and_the_beginning_of_one_without_end() -> No
     assert [line for piece in pieces for line in splitter.split(piece)] == [b"abc", b"d", b"x" * 10, b"last"]
 
 
-def test_what_a_command_prints_without_end_is_given_up() -> None:
+def test_endless_command_output_is_cut_off() -> None:
     """The limit applies to the console's own helpers too, because others built the programs that run in them."""
     asked = 0
 

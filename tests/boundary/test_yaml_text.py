@@ -23,7 +23,7 @@ ALIAS_BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}
         pytest.param("a: 0x" + "f" * 500, "a number that exceeds 64 bits", id="hexadecimal"),
     ],
 )
-def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
+def test_yaml_beyond_the_limits_is_a_one_line_error(text: str, said: str) -> None:
     with pytest.raises(ExcessError, match=said):
         decode_yaml(text, EXPERIMENT_FILE)
 
@@ -36,14 +36,14 @@ def test_what_is_beyond_sense_is_one_line(text: str, said: str) -> None:
         "<<: 1", '"\\ud800"',
     ],
 )  # fmt: skip
-def test_what_is_no_yaml_is_one_line(text: str) -> None:
+def test_invalid_yaml_is_a_one_line_error(text: str) -> None:
     with pytest.raises(YamlError) as reported:
         decode_yaml(text, EXPERIMENT_FILE)
     assert "\n" not in str(reported.value)
     assert str(reported.value)
 
 
-def test_lines_aliases_and_merges_come_in() -> None:
+def test_yaml_keeps_line_numbers_aliases_and_merges() -> None:
     value, node = decode_yaml("a: &a {b: 1}\nc:\n  <<: *a\n  d: 2\n", EXPERIMENT_FILE)
     assert value == {"a": {"b": 1}, "c": {"b": 1, "d": 2}}
     assert node.value[1][0].start_mark.line == 1

@@ -73,7 +73,7 @@ def test_the_first_screen_of_the_help_has_the_ten_most_used_commands(capsys: pyt
         ("demo consistensy", "consistency"),
     ],
 )
-def test_a_slip_gets_the_right_line(typed: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_mistyped_command_gets_the_right_hint(typed: str, words: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(typed.split()) == 2
     assert words in capsys.readouterr().err
 

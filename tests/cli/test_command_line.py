@@ -69,7 +69,7 @@ def run_console(*arguments: str, **more: str) -> subprocess.CompletedProcess[str
         ((), 2, "terminal"),
     ],
 )
-def test_a_failure_is_one_line_and_its_code(arguments: tuple[str, ...], code: int, said: str) -> None:
+def test_failure_prints_one_line_and_sets_the_exit_code(arguments: tuple[str, ...], code: int, said: str) -> None:
     result = run_console(*arguments)
     assert result.returncode == code, result.stderr
     assert said in result.stderr
@@ -97,7 +97,7 @@ def test_the_launcher_starts_nothing_of_the_working_directory(tmp_path: Path) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("command", ["up", "down"])
-def test_the_lab_without_an_engine_is_one_line(command: str) -> None:
+def test_lab_without_an_engine_is_a_one_line_error(command: str) -> None:
     """Docker Compose would print eighty lines."""
     result = run_console(command, DOCKER_HOST="unix:///no/such.sock")
     assert (result.returncode, result.stdout) == (5, "")
@@ -110,7 +110,7 @@ def test_the_lab_without_an_engine_is_one_line(command: str) -> None:
     "arguments",
     [("injections",), ("arm", "because"), ("revert",), ("revert", "x1"), ("audit", "show"), ("tickets", "list")],
 )
-def test_a_database_that_cannot_be_used_is_one_line(tmp_path: Path, arguments: tuple[str, ...]) -> None:
+def test_unusable_database_is_a_one_line_error(tmp_path: Path, arguments: tuple[str, ...]) -> None:
     """The command says that the injected faults are unknown then."""
     (tmp_path / "home" / "console.db").mkdir(parents=True)
     result = run_console(*arguments, CHAOS_CONSOLE_HOME=str(tmp_path / "home"))
@@ -122,7 +122,7 @@ def test_a_database_that_cannot_be_used_is_one_line(tmp_path: Path, arguments: t
 
 
 @pytest.mark.thorough
-def test_a_bad_settings_file_is_one_line(tmp_path: Path) -> None:
+def test_bad_settings_file_is_a_one_line_error(tmp_path: Path) -> None:
     path = tmp_path / "bad.toml"
     path.write_text("[observe]\npoll='x'\n")
     result = run_console("status", "--pd", "127.0.0.1:1", CHAOS_CONSOLE_CONFIG=str(path))
@@ -145,7 +145,7 @@ def test_a_bad_settings_file_is_one_line(tmp_path: Path) -> None:
         ("report", "weekly"),
     ],
 )
-def test_what_needs_no_cluster_works_without_one(arguments: tuple[str, ...]) -> None:
+def test_offline_commands_work_without_a_cluster(arguments: tuple[str, ...]) -> None:
     result = run_console(*arguments)
     assert result.returncode == 0, result.stderr
     assert result.stdout.strip()
@@ -169,7 +169,7 @@ def test_a_record_is_evaluated_as_json() -> None:
 
 
 @pytest.mark.thorough
-def test_a_reader_that_goes_away_is_no_failure() -> None:
+def test_closed_pipe_is_no_failure() -> None:
     command = f"{sys.executable} -m console replay {RECORD_PATH} --json | head -1"
     result = subprocess.run(
         ["bash", "-c", f"set -o pipefail; {command}"], capture_output=True, text=True, cwd=ROOT, timeout=60, check=False
@@ -178,7 +178,7 @@ def test_a_reader_that_goes_away_is_no_failure() -> None:
     assert result.stdout.strip() == "{"
 
 
-def test_a_state_directory_that_cannot_be_used_is_one_line(tmp_path: Path) -> None:
+def test_unusable_state_directory_is_a_one_line_error(tmp_path: Path) -> None:
     blocked = tmp_path / "file"
     blocked.write_text("in the way")
     result = run_console("audit", "verify", CHAOS_CONSOLE_HOME=str(blocked / "below"))
@@ -186,7 +186,7 @@ def test_a_state_directory_that_cannot_be_used_is_one_line(tmp_path: Path) -> No
     assert "Traceback" not in result.stderr
 
 
-def test_nothing_heavy_is_imported_for_a_light_command() -> None:
+def test_light_command_imports_no_heavy_module() -> None:
     code = (
         "import sys; from console.cli.main import run; run(['--version']);"
         "print([m for m in ('textual', 'docker', 'anthropic', 'httpx', 'aiohttp', 'pydantic') if m in sys.modules])"
@@ -197,7 +197,7 @@ def test_nothing_heavy_is_imported_for_a_light_command() -> None:
     assert result.stdout.strip().endswith("[]")
 
 
-def test_a_terminal_that_cannot_show_the_console_is_one_line() -> None:
+def test_dumb_terminal_is_a_one_line_error() -> None:
     done = run_console("run", "--sim", TERM="dumb")
     assert done.returncode == 2
     assert "TERM=dumb" in done.stderr

@@ -55,7 +55,7 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
         ([], "a.json", "{", "cannot be read"),
     ],
 )
-def test_what_cannot_be_had_is_one_line(
+def test_unavailable_variable_or_file_is_a_one_line_error(
     tmp_path: Path, variables: list[str], name: str, content: str, said: str
 ) -> None:
     files = [str(tmp_path / name)] if name else []
@@ -74,7 +74,7 @@ def validate_file(file: Path, *words: str) -> tuple[int, str]:
 
 
 @pytest.mark.thorough
-def test_validate_says_all_that_is_wrong_by_both_rules(tmp_path: Path) -> None:
+def test_validate_reports_console_and_chaostoolkit_problems(tmp_path: Path) -> None:
     """A file is checked by the console and by Chaos Toolkit: one line a problem, in file order, and nothing is run."""
     file = tmp_path / "x.yaml"
     file.write_text(EXPERIMENT_FILE)

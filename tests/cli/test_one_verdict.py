@@ -61,7 +61,7 @@ class OnePd(LocalHttp):
     ],
     ids=["well", "halted", "no limits", "full"],
 )
-def test_both_commands_come_to_the_same(
+def test_both_commands_give_the_same_verdict(
     schedule: dict[str, Any], status: dict[str, Any], code: int, said: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
     with serve_http(OnePd(schedule, status)) as url:

@@ -45,7 +45,7 @@ def list_commands(command: click.Command, words: list[str]) -> Iterator[str]:
 @pytest.mark.parametrize(
     "line", RELEASED_COMMANDS, ids=lambda line: " ".join(w for w in line.split() if w.islower())[:60]
 )
-def test_a_released_command_takes_what_it_took(line: str) -> None:
+def test_released_command_keeps_its_options(line: str) -> None:
     parts = line.split()[1:]
     words = [w for w in parts if not w.startswith("-") and w == w.lower()]
     command = find_command(words)

@@ -40,6 +40,6 @@ def test_a_failing_route_does_not_keep_the_report_from_the_next(tmp_path):
     assert not (tmp_path / "pager").exists()
 
 
-def test_a_report_with_a_failed_gate_stays_here(tmp_path):
+def test_report_with_a_failed_gate_is_not_sent(tmp_path):
     assert "a mandatory gate has not passed" in send_to_files(tmp_path, gate_passed=False)[1]
     assert not (tmp_path / "lead").exists()

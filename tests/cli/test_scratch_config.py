@@ -58,7 +58,7 @@ def up(tmp_path: Path, capsys: pytest.CaptureFixture[str], specs: list[ScratchSp
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_the_stores_get_a_file_without_its_places(up: Up, specs: list[ScratchSpec], encoding: str) -> None:
+def test_store_config_is_passed_without_paths_and_addresses(up: Up, specs: list[ScratchSpec], encoding: str) -> None:
     content = TIKV_TOML.replace("\n", "\r\n").encode(encoding)
     code, errors = up("--config", content, "--set", "raftstore.apply-pool-size=1")
     config = tomllib.loads(specs[0].format_config("tikv2"))

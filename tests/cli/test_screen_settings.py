@@ -25,7 +25,7 @@ from console.settings import ScreenSettings, get_config_path
         (ScreenSettings(keys={"diagnose": "f5, ctrl+r"}), "screen.keys: diagnose cannot have ctrl+r"),
     ],
 )
-def test_a_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) -> None:
+def test_settings_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) -> None:
     with pytest.raises(CommandError) as raised:
         check_screen_settings(screen)
     assert raised.value.exit_code == 2
@@ -33,7 +33,7 @@ def test_a_mistake_is_one_line_with_the_file(screen: ScreenSettings, said: str) 
     assert "\n" not in raised.value.message
 
 
-def test_what_there_is_passes() -> None:
+def test_valid_screen_settings_pass() -> None:
     assert (
         find_mistake(
             ScreenSettings(theme="mono", columns=["pd", "beat"], keys={"diagnose": "d,f5", "kill": "ctrl+r,f12"})
@@ -42,12 +42,12 @@ def test_what_there_is_passes() -> None:
     )
 
 
-def test_the_way_back_does_not_stop_for_it(capfd: pytest.CaptureFixture[str]) -> None:
+def test_revert_ignores_bad_screen_settings(capfd: pytest.CaptureFixture[str]) -> None:
     get_config_path().write_text('[screen]\ntheme = "cahos"\n')
     assert run(["revert"]) == 0
     assert "cahos" not in "".join(capfd.readouterr())
 
 
-def test_a_theme_that_there_is_not(capfd: pytest.CaptureFixture[str]) -> None:
+def test_unknown_theme_is_refused_with_a_suggestion(capfd: pytest.CaptureFixture[str]) -> None:
     assert run(["run", "--theme", "projektor"]) == 2
     assert "'projector'" in capfd.readouterr().err

@@ -45,7 +45,7 @@ def test_an_incident_is_marked_only_by_the_journal_of_its_injection(run_command)
 
 @pytest.mark.parametrize("is_console_open", [False, True])
 @pytest.mark.parametrize("command", ["incidents", "diagnose"])
-async def test_a_short_look_leaves_no_record_and_leaves_tickets_to_an_open_console(
+async def test_short_command_leaves_no_record_and_leaves_tickets_to_an_open_console(
     run_command, tmp_path, command, is_console_open
 ):
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
@@ -111,7 +111,7 @@ def test_a_local_model_answers_after_the_rules_and_its_request_is_saved(run_comm
     assert "response_format" in json.loads(run_command("diagnose", "--last-request", here=False).stdout)["request"]
 
 
-def test_the_rules_stand_if_the_model_fails(run_command):
+def test_rule_diagnosis_remains_if_the_model_fails(run_command):
     get_config_path().write_text("[diagnose]\nbase_url = 'http://127.0.0.1:1'\n")
     assert run_command("inject", "kill", "tikv1", "--duration", "300").returncode == 0
     failed = run_command("diagnose", "--json")

@@ -51,7 +51,7 @@ def run_console(*words: str, stdout: Any, **more: Any) -> tuple[int, str]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
-def test_nobody_takes_it(words: list[str]) -> None:
+def test_unwritable_stdout_sets_the_exit_code(words: list[str]) -> None:
     with open_full_disk() as stdout:
         said = "chaos-console: standard output cannot be written: No space left on device\n"
         assert run_console(*words, stdout=stdout) == (1, said)
@@ -60,7 +60,7 @@ def test_nobody_takes_it(words: list[str]) -> None:
 
 
 @pytest.mark.thorough
-async def test_what_was_decided_counts() -> None:
+async def test_failed_revert_keeps_its_exit_code_without_stdout() -> None:
     """A failed revert is reported by its exit code, even if nobody can read the output."""
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, "e/lab", "unix:///nowhere.sock", "lab")
@@ -72,7 +72,7 @@ async def test_what_was_decided_counts() -> None:
 
 
 @pytest.mark.thorough
-def test_no_more_files_can_be_opened() -> None:
+def test_open_file_limit_is_a_one_line_error() -> None:
     def limit_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (20, 20))
 
@@ -86,7 +86,7 @@ ASCII_ENVIRONMENT = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("environ", [ASCII_ENVIRONMENT, {"PYTHONIOENCODING": "latin-1"}], ids=["ascii", "latin-1"])
-def test_what_an_encoding_does_not_have_is_written_otherwise(environ: dict[str, str]) -> None:
+def test_unencodable_characters_are_replaced(environ: dict[str, str]) -> None:
     """The report of the run is written in UTF-8 whatever the terminal's encoding."""
     words = [sys.executable, "-m", "console", "demo", "--auto", "--sim", "--seed", "1"]
     env = {**os.environ, "PYTHONPATH": str(ROOT), **environ}
@@ -96,7 +96,7 @@ def test_what_an_encoding_does_not_have_is_written_otherwise(environ: dict[str, 
     assert any("✓" in path.read_text(encoding="utf-8") for path in get_state_dir().rglob("*.md"))
 
 
-def test_an_encoding_of_few_characters_lets_no_secret_through() -> None:
+def test_ascii_stream_still_redacts_secrets() -> None:
     """click bypasses the wrapped stream if it can, when that stream says that it is ASCII."""
     code = (
         "import sys, click; from console.cli.standard_streams import open_standard_streams;"

@@ -59,7 +59,7 @@ async def wait_until(done: Callable[[], bool]) -> None:
 
 
 @pytest.mark.thorough
-async def test_only_who_has_the_token_enters(tmp_path: Path) -> None:
+async def test_web_server_requires_the_token(tmp_path: Path) -> None:
     with serve_page(tmp_path) as address:
         bare = address.partition("?")[0]
         jar = aiohttp.CookieJar(unsafe=True)  # for an address without a name
@@ -77,7 +77,7 @@ async def test_only_who_has_the_token_enters(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
-async def test_a_fault_goes_with_the_page_it_was_injected_from(tmp_path: Path) -> None:
+async def test_closing_the_page_reverts_its_fault(tmp_path: Path) -> None:
     home = tmp_path / "home"
     with serve_page(home) as address:
         async with open_page(address, tmp_path / "browser") as opened:
@@ -95,7 +95,7 @@ async def test_a_fault_goes_with_the_page_it_was_injected_from(tmp_path: Path) -
 
 
 @pytest.mark.skipif(CHROMIUM_PATH is None, reason="no Chromium here")
-async def test_the_page_has_the_keys_at_once_and_asks_nobody_else(tmp_path: Path) -> None:
+async def test_page_has_keyboard_focus_and_makes_no_external_request(tmp_path: Path) -> None:
     home = tmp_path / "home"
     with serve_page(home) as address:
         async with open_page(address, tmp_path / "browser") as opened:
@@ -109,7 +109,7 @@ async def test_the_page_has_the_keys_at_once_and_asks_nobody_else(tmp_path: Path
             await wait_until(lambda: "disarm" in list_audit_actions(home))
 
 
-def test_the_page_runs_what_was_asked_for() -> None:
+def test_web_options_are_removed_from_the_command() -> None:
     words = ["run", "--web", "--port", "1", "--sim", "--port=2", "--theme", "mono"]
     assert remove_web_options(words) == ["--sim", "--theme", "mono"]
     assert remove_web_options(["--web", "--read-only"]) == ["--read-only"]

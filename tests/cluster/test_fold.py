@@ -78,7 +78,7 @@ def test_any_observation_folds(rows: list[tuple[float, str, str, Any]]) -> None:
     assert cluster.t == max([0.0, *(t for t, src, *_ in rows if src != "lab")])
 
 
-def test_what_the_injector_did_changes_nothing() -> None:
+def test_injector_observations_do_not_change_the_cluster() -> None:
     before = fold_all([observe(1, "tikv0", "status", {"status": 200, "body": ""})])
     assert fold(before, observe(2, "lab", "inject", "docker kill x_tikv0_1")) is before
 
@@ -104,7 +104,7 @@ def test_store_is_joined_by_address() -> None:
     assert cluster.get_port_probe("tikv1").reach is Reach.OK
 
 
-def test_a_heartbeat_from_just_before_a_jump_of_pd_s_clock_is_not_old() -> None:
+def test_heartbeat_before_a_pd_clock_jump_is_not_old() -> None:
     """It is first seen together with another store's, which bears the new time."""
     rows = [(10, 1008, 1008), (20, 1018, 1018), (30, 1027, 1629)]  # PD's clock jumps 600 s ahead at 28
     cluster = Cluster()
@@ -128,7 +128,7 @@ def test_heartbeats_are_as_old_as_they_are_after_pd_s_clock_was_set_back() -> No
     assert cluster.t - reported.beat_at <= 12
 
 
-def test_a_bad_row_spoils_nothing_else() -> None:
+def test_bad_store_row_does_not_affect_the_others() -> None:
     body = [build_store(1, "tikv0", 100), {"id": "four"}, None, {"addr": 3}, build_store(5, "tikv2", 100)]
     assert set(fold_all([observe(1, "pd0", "stores", {"status": 200, "body": body})]).stores) == {"tikv0", "tikv2"}
 
@@ -149,11 +149,11 @@ def test_a_bad_row_spoils_nothing_else() -> None:
         (None, Reach.UNKNOWN),
     ],
 )
-def test_each_end_of_a_request_is_its_own(data: Any, reach: Reach) -> None:
+def test_each_request_outcome_has_its_own_reach(data: Any, reach: Reach) -> None:
     assert HttpResponse.parse(data).reach is reach
 
 
-def test_a_silence_began_when_the_question_was_put() -> None:
+def test_silence_is_dated_from_the_request() -> None:
     cluster = fold_all(
         [
             observe(10, "tikv0", "status", {"status": 200, "body": ""}),
@@ -179,7 +179,7 @@ def test_an_election_does_not_erase_the_leader() -> None:
     assert (after.leader, after.previous_leader, after.leader_changed) == ("pd2", "pd0", 9)
 
 
-def test_a_resumed_leader_does_not_take_the_title_back() -> None:
+def test_resumed_pd_leader_is_not_taken_for_the_leader() -> None:
     cluster = fold_all(
         [
             observe(1, "pd1", "leader", {"status": 200, "body": {"name": "pd2"}}),
@@ -206,7 +206,7 @@ def test_throughput_is_of_the_last_interval() -> None:
     assert load.intervals[0].p99_us == 77
 
 
-def test_the_same_count_is_zero_and_no_line_is_nothing() -> None:
+def test_unchanged_count_is_zero_and_a_missing_line_is_no_interval() -> None:
     load = fold_all([build_summary(1, 1.0, 500), build_summary(2, 2.0, 500), build_summary(3, 3.0, 500)]).workload
     assert [i.ops for i in load.intervals] == [0.0, 0.0]
     served = fold_all([build_summary(1, 1.0, 1000), build_summary(2, 2.0, 2000), build_summary(3, 3.0, 2000)]).workload

@@ -57,7 +57,7 @@ def map_store_ids(cluster: Cluster) -> dict[str, int]:
         ([(1, "tikv0:20160"), (9, "tikv0:20160")], {"store-1": 1, "store-9": 9}),
     ],
 )  # fmt: skip
-def test_a_row_a_store(rows: list[tuple[int, str]], names: dict[str, int]) -> None:
+def test_each_store_gets_one_row(rows: list[tuple[int, str]], names: dict[str, int]) -> None:
     assert map_store_ids(fold_all([observe_stores(1, *rows)])) == names
 
 
@@ -75,7 +75,7 @@ def test_a_new_store_has_time_for_its_first_heartbeat(t: float, condition: Condi
     assert [health.condition for health in evaluate_components(fold_all(lists), Role.STORE)] == [condition]
 
 
-def test_stores_by_address_are_joined_with_what_is_reached_there() -> None:
+def test_stores_are_joined_with_containers_by_address() -> None:
     boxes = [("blob-a", "store", ["172.18.0.4"]), ("blob-b", "store", ["172.18.0.5"])]
     rows = [(1, "172.18.0.4:20160"), (2, "172.18.0.5:20160")]
     assert map_store_ids(fold_all([observe_containers(0, *boxes), observe_stores(1, *rows)])) == {
@@ -94,7 +94,7 @@ def test_containers_that_become_known_later_take_their_store_with_them() -> None
     assert map_store_ids(fold_all(known_later)) == {"tikv0": 1}
 
 
-def test_a_probe_s_store_and_pd_s_become_one() -> None:
+def test_probed_store_and_pd_store_are_merged() -> None:
     probe = Observation(0.5, "tikv0", "status", {"status": 200, "body": ""})
     cluster = fold_all(
         [observe_containers(0, ("tikv0", "store", ["172.18.0.4"])), probe, observe_stores(1, (7, "172.18.0.4:20160"))]
@@ -103,7 +103,7 @@ def test_a_probe_s_store_and_pd_s_become_one() -> None:
     assert cluster.get_port_probe("tikv0").reach.value == "ok"
 
 
-def test_two_stores_of_one_host_network_are_told_by_their_ports() -> None:
+def test_stores_on_one_host_network_are_distinguished_by_port() -> None:
     boxes = [("one", "store", ["host-a", "host-a:20160"]), ("two", "store", ["host-a", "host-a:20161"])]
     rows = [(1, "host-a:20160"), (2, "host-a:20161"), (3, "host-a:20162")]
     assert map_store_ids(fold_all([observe_containers(0, *boxes), observe_stores(1, *rows)])) == {
@@ -113,7 +113,7 @@ def test_two_stores_of_one_host_network_are_told_by_their_ports() -> None:
     }
 
 
-def test_tiflash_and_the_buried_are_no_missing_stores() -> None:
+def test_tiflash_and_tombstones_are_not_missing_stores() -> None:
     body = [
         {"id": 1, "addr": "tikv0:20160", "state": "Up", "last_heartbeat": int(1e18)},
         {"id": 81, "addr": "tiflash0:3930", "state": "Down", "last_heartbeat": int(1e18), "engine": "tiflash"},
@@ -126,7 +126,7 @@ def test_tiflash_and_the_buried_are_no_missing_stores() -> None:
     assert [h.name for h in list_failing(cluster)] == ["tiflash0"]
 
 
-def test_members_by_what_pd_calls_them_and_where_they_are_reached() -> None:
+def test_members_are_joined_by_pd_name_and_address() -> None:
     boxes = [("placement-a", "pd", ["172.18.0.2", "pd-0"]), ("placement-b", "pd", ["172.18.0.3", "pd-1"])]
     names = {"pd-0": "http://172.18.0.2:2379", "pd-1": "http://elsewhere:2379"}
     cluster = fold_all([observe_containers(0, *boxes), observe_members(1, names, "pd-1")])
@@ -138,7 +138,7 @@ def test_members_by_what_pd_calls_them_and_where_they_are_reached() -> None:
     assert find_role(seen, "placement-b") is Role.PD
 
 
-def test_who_cannot_be_asked_has_a_row_by_the_others_word() -> None:
+def test_unreachable_member_gets_its_health_from_the_others() -> None:
     names = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
     view = Observation(2, "pd0", "health", {"status": 200, "body": {"pd0": True, "pd1": True, "pd2": False}})
     cluster = fold_all([observe_members(1, names, "pd0"), view])
@@ -146,7 +146,7 @@ def test_who_cannot_be_asked_has_a_row_by_the_others_word() -> None:
 
 
 @pytest.mark.parametrize(("name", "expected"), [("tikv9", Role.STORE), ("pd9", Role.PD), ("grafana", Role.OTHER)])
-def test_a_name_says_what_nothing_else_does(name: str, expected: Role) -> None:
+def test_role_falls_back_to_the_name(name: str, expected: Role) -> None:
     assert find_role(Cluster(), name) is expected
 
 
@@ -154,7 +154,7 @@ PD_URLS = {f"pd{n}": f"http://pd{n}:2379" for n in range(3)}
 PD_BOXES = [(name, "pd", [name]) for name in (*PD_URLS, "pd3")]
 
 
-def test_what_has_the_port_of_pd_and_is_not_listed_is_no_member() -> None:
+def test_unlisted_container_with_the_pd_port_is_no_member() -> None:
     refusal = {"status": 404, "body": "not found"}
     early, late = (Observation(t, "pd3", "ping", refusal) for t in (1, 3))
     theirs = Observation(4, "pd3", "members", observe_members(4, {"pd3": "http://pd3:2379"}, "pd3").data)

@@ -20,7 +20,7 @@ def read_lines(*lines: tuple[float, str]) -> Workload:
     return cluster.workload
 
 
-def test_sysbench() -> None:
+def test_sysbench_output_becomes_intervals() -> None:
     load = read_lines(*((t, SYSBENCH.format(t=t)) for t in (10, 20, 30)))
     assert [(i.seconds, i.count, i.ops, i.errors) for i in load.intervals] == [(10, 500, 50, 5)] * 3
     assert load.intervals[-1].mean_us is None, "a percentile is no mean"
@@ -32,7 +32,7 @@ def test_the_operations_of_go_tpc_are_one_interval() -> None:
     assert [(i.count, i.ops, i.errors, i.mean_us) for i in load.intervals] == [(1000, 100, 500, 16_000)] * 2
 
 
-def test_sysbench_of_older_versions() -> None:
+def test_older_sysbench_output_becomes_intervals() -> None:
     line = "[  {t}s] threads: 8, tps: 50.00, reads: 700.00, writes: 200.00, response time: 31.00ms (95%){more}"
     load = read_lines(
         (10, line.format(t=10, more="")), (20, line.format(t=20, more=", errors: 2.00, reconnects:  0.00"))
@@ -45,7 +45,7 @@ JAVA_READS = "[READ: Count=3000, Max=9000, Min=100, Avg={read}, 90=900, 99=2000,
 
 
 @pytest.mark.parametrize(("rate", "read"), [("500.5", "400.25"), ("500,5", "400,25")], ids=["English", "German"])
-def test_ycsb_in_java(rate: str, read: str) -> None:
+def test_java_ycsb_output_becomes_intervals(rate: str, read: str) -> None:
     start = JAVA.format(t=10) + f"{rate} current ops/sec; est completion in 3 minutes "
     failures = "[READ-FAILED: Count=1000, Max=9, Min=1, Avg=5, 90=9, 99=9, 99.9=9, 99.99=9]"
     load = read_lines(
@@ -66,7 +66,7 @@ def test_go_ycsb_of_2018_counts_by_the_time_of_its_lines() -> None:
 
 
 @pytest.mark.parametrize("last", ["SQL statistics:", "[Summary] NEW_ORDER - Takes(s): 60.0, Count: 3000"])
-def test_a_client_that_sums_up_has_ended(last: str) -> None:
+def test_final_summary_marks_the_client_finished(last: str) -> None:
     load = read_lines((10, SYSBENCH.format(t=10)), (20, last), (20, "    tps: 3000"))
     assert (load.finished, load.not_understood) == (True, 0)
 
@@ -77,5 +77,5 @@ def test_each_line_of_an_unknown_client_is_counted_once() -> None:
 
 
 @pytest.mark.parametrize("line", ["[ 9s ] thds: 1 tps: 1.2.3 err/s: 1", f"[ {'9' * 400}s ] thds: 1 tps: 1 err/s: 1"])
-def test_figures_that_are_none_are_zero(line: str) -> None:
+def test_invalid_client_figures_count_as_zero(line: str) -> None:
     assert read_lines((1, line)).intervals[0].ops in (0, 1)

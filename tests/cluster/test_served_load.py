@@ -20,7 +20,7 @@ def _scrape(cluster: Cluster, t: float, served: dict[str, float], errors: float 
     return cluster
 
 
-def test_what_all_stores_serve_is_added_up() -> None:
+def test_throughput_is_summed_over_all_stores() -> None:
     cluster = Cluster()
     for n in range(5):
         cluster = _scrape(cluster, 5.0 * n, {"tikv0": 500.0 * n, "tikv1": 1000.0 * n}, errors=15.0 * n)
@@ -30,7 +30,7 @@ def test_what_all_stores_serve_is_added_up() -> None:
     assert measure_cluster("errors", cluster) == pytest.approx(2.0)
 
 
-def test_a_client_that_is_heard_counts_alone() -> None:
+def test_client_figures_replace_those_of_the_stores() -> None:
     """Its figures replace those of the stores, because the two cannot be compared."""
     cluster = Cluster()
     for n in range(5):

@@ -98,7 +98,7 @@ def _list_in_etcd(t: float, **leases: bool) -> Observation:
     return Observation(t, "pd0", "sql-servers", {**OK, "body": reduce_sql_servers({"kvs": rows})})
 
 
-def test_without_a_platform_the_lease_in_pd_tells_life_and_death() -> None:
+def test_pd_lease_shows_tidb_liveness_without_a_platform() -> None:
     cluster = fold(Cluster(), _list_in_etcd(1, tidb0=True, tidb1=False, node=True))
     assert cluster.sql_servers["tidb0"].status_address == "tidb0:10080"
     assert [(h.name, h.well) for h in evaluate_components(cluster, Role.TIDB)] == [("node:4000", True), ("tidb0", True)]
@@ -128,7 +128,7 @@ def test_the_load_is_that_of_tidb_while_it_serves_and_after_its_death() -> None:
     assert _scrape(cluster, range(9, 150), None).workload.counted_by == "stores"
 
 
-def test_an_idle_tidb_and_a_client_that_is_heard_come_before_tidbs_counters() -> None:
+def test_idle_tidb_and_client_output_take_precedence_over_tidb_counters() -> None:
     start = fold(Cluster(), _list_container(Role.TIDB))
     assert _scrape(start, range(6), 0).workload.counted_by == "stores"
     line = "[ 10s ] thds: 4 tps: 50.00 qps: 900.00 (r/w/o: 1/1/1) lat (ms,95%): 9.00 err/s: 0.00 reconn/s: 0.00"

@@ -37,7 +37,7 @@ def test_jepsens_histories_of_etcd_get_their_known_verdicts() -> None:
 
 
 @pytest.mark.thorough
-def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
+def test_checker_agrees_with_brute_force(tmp_path: Path) -> None:
     verdicts = Counter[Verdict]()
     for seed in range(1000):
         history = read_events(generate_case(seed, 8), tmp_path)
@@ -50,7 +50,7 @@ def test_it_agrees_with_trying_every_order(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_it_agrees_with_porcupine(tmp_path: Path) -> None:
+def test_checker_agrees_with_porcupine(tmp_path: Path) -> None:
     if (porcupine := build_porcupine(tmp_path)) is None:
         pytest.skip("Porcupine needs Go and its module")
     cases = [generate_case(seed, 40) for seed in range(2000)]
@@ -69,7 +69,7 @@ def build_operations(*rows: tuple[str, Any] | tuple[str, Any, OperationOutcome])
     return [Operation(n, row[0], row[1], (*row, DONE)[2], n, n + 0.5) for n, row in enumerate(rows, 1)]
 
 
-def test_a_stale_read_is_cut_down_to_three_operations_and_told_in_a_sentence() -> None:
+def test_stale_read_is_shrunk_to_three_operations_and_explained() -> None:
     noise = [Operation(0, "write", 100 + n, DONE, n / 10, n / 10 + 0.05) for n in range(100)]
     evidence = (
         Operation(1, "write", 41, DONE, 11.0, 11.1),

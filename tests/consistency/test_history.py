@@ -98,7 +98,7 @@ READ_NOTHING = (1, "invoke", "read", None), (1, "ok", "read", None)
         (ADD_1, "set", 6),
     ],
 )
-def test_jepsens_forms(check: Any, rows: Any, model: str, code: int) -> None:
+def test_jepsen_history_formats_get_their_verdicts(check: Any, rows: Any, model: str, code: int) -> None:
     assert check(json.dumps(build_events(*rows)), "--model", model)[0] == code
 
 
@@ -130,7 +130,9 @@ def test_jepsens_forms(check: Any, rows: Any, model: str, code: int) -> None:
     ],
     ids=range(22),
 )
-def test_what_cannot_be_read_is_one_line(check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_history_is_a_one_line_error(
+    check: Any, content: Any, cause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(history, "HISTORY_FILE", Cap(1_000_000, 10))
     code, output = check(content)
     assert code == 2
@@ -168,7 +170,7 @@ def test_a_written_history_is_evaluated_with_its_clients_stores_and_times(check:
     ]
 
 
-def test_what_clojure_prints_beside_the_operations_is_skipped(check: Any) -> None:
+def test_clojure_output_beside_the_operations_is_skipped(check: Any) -> None:
     nemesis = r"""{:process :nemesis, :type :info, :f :start, :value [:isolated {"n1" #{"n2" "n3"},
      [1 2] (a/b \} \newline)}]
      :error #error {:cause "a \"}\"

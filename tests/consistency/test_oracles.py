@@ -103,7 +103,7 @@ def test_a_planted_bug_is_found_by_its_oracle_alone(
 
 
 @pytest.mark.thorough
-def test_a_store_that_stays_away_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
+def test_absent_store_leaves_the_cluster_unsettled_and_its_replicas_untested(check: Check) -> None:
     results = {result.oracle: result for result in check(FaultWord.KILL, reverts=False).oracles}
     assert "regions with a replica that lags behind" in results[Oracle.SETTLED].message
     assert results[Oracle.REPLICAS].violations is None

@@ -38,7 +38,7 @@ def list_done_events(history: Path) -> list[dict[str, Any]]:
     return [event for event in events if event["type"] == "ok" or "found" in event]
 
 
-async def test_it_reaches_pods_that_speak_tls_and_leaves_no_key(
+async def test_check_reaches_tls_pods_and_leaves_no_key(
     pki: Path,  # noqa: F811
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,

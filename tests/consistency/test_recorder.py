@@ -124,7 +124,7 @@ def test_no_fault_raises_an_alarm(check: Check, act: str) -> None:
 
 
 @pytest.mark.thorough
-def test_disks_that_lie_together_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disks_that_all_skip_fsync_lose_writes(check: Check, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(TARGETS_BY_ACT, FaultWord.LYING_DISK, ("tikv0", "tikv1", "tikv2"))
     assert check(FaultWord.LYING_DISK)[0].analysis.verdict is Verdict.VIOLATED
 
@@ -197,7 +197,7 @@ def test_stale_reads_are_caught(check: Check) -> None:
 
 
 @pytest.mark.thorough
-def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
+def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
     """The load is so small that the check's requests are a large part of each store's."""
 
     async def play() -> None:
@@ -230,7 +230,7 @@ def test_its_own_load_is_no_incident_and_a_violation_is_one() -> None:
         ("no label", "chaos-console.allow"),
     ],
 )
-def test_it_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
+def test_check_writes_nothing_without_consent(obstacle: str, reason: str) -> None:
     """The operator's word that the cluster is raw overrules only the lack of knowledge."""
 
     async def play() -> None:

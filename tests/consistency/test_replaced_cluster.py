@@ -53,9 +53,7 @@ def replace_cluster(lab: WorldLab) -> None:
 
 
 @pytest.mark.parametrize("writer", ["check", "load"])
-def test_a_writer_ends_with_one_line_and_no_verdict(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str
-) -> None:
+def test_writer_ends_with_one_line_and_no_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, writer: str) -> None:
     monkeypatch.setattr(recorder, "BEAT_S", 3 * recorder.BEAT_S)
 
     async def play(lab: WorldLab) -> Any:

@@ -150,7 +150,7 @@ def run_check(folder: Path, server: SqlStandIn) -> CheckState:
     return run_in_virtual_time(play())
 
 
-def test_a_sound_database_passes_with_three_histories_and_is_dropped(server: SqlStandIn, tmp_path: Path) -> None:
+def test_correct_database_passes_with_three_histories_and_is_dropped(server: SqlStandIn, tmp_path: Path) -> None:
     state = run_check(tmp_path, server)
     verdicts = [History(next(tmp_path.rglob(f"{model}.jsonl")), model).evaluate().verdict for model in Model]
     assert [state.analysis.verdict, *verdicts] == [Verdict.VALID] * 4
@@ -182,7 +182,7 @@ def test_a_planted_bug_is_found(server: SqlStandIn, tmp_path: Path, statement: s
         ("COMMIT", IndexError("garbage"), OperationOutcome.UNKNOWN),
     ],
 )
-def test_only_a_conflict_tells_that_a_commit_was_not_done(
+def test_only_a_conflict_proves_that_a_commit_failed(
     server: SqlStandIn, monkeypatch: pytest.MonkeyPatch, failing: str, error: Exception, outcome: OperationOutcome
 ) -> None:
     def fail(statement: str) -> str:
@@ -246,7 +246,7 @@ def test_a_bank_keeps_its_accounts_and_overdraws_none(tmp_path: Path, second: An
 
 
 @pytest.mark.parametrize("value", [None, 7, [1, 2], {"0": "five"}, {"0": 2**70}])
-def test_a_read_of_something_else_is_no_history_of_a_bank(tmp_path: Path, value: Any) -> None:
+def test_bank_history_with_a_foreign_read_is_invalid(tmp_path: Path, value: Any) -> None:
     with pytest.raises(HistoryError, match="line 2: the read of a bank is"):
         History(write_reads(tmp_path / "h", value), Model.BANK)
 

@@ -17,7 +17,7 @@ def build_timer(reverted: float | None = None, **lanes: float | None) -> Timer:
     return Timer("kill tikv1", 10.0, 10.1, tuple({**LANE_TIMES, **lanes}.items()), reverted=reverted)
 
 
-def test_the_moment_says_whether_pd_has_noticed() -> None:
+def test_detection_caption_says_whether_pd_has_noticed() -> None:
     assert describe_detection(build_timer(pd=None)) == (
         "The console saw the fault after 0.1 s, and PD, the cluster's own control plane, has not noticed yet."
     )
@@ -25,7 +25,7 @@ def test_the_moment_says_whether_pd_has_noticed() -> None:
     assert describe_detection(replace(build_timer(), pd_noticed=29.0)).endswith("noticed it after 19.0 s.")
 
 
-def test_the_moment_says_that_pd_cannot_notice_a_kind() -> None:
+def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
     assert describe_detection(replace(build_timer(pd=None), pd_sees=False)).endswith("cannot see it.")
 
 
@@ -47,6 +47,6 @@ def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState 
     assert summarize_demo(outcome, check) == f"The fault was seen in 0.1 s, clients stalled 12 s, and {words}."
 
 
-def test_an_explanation_that_changed_is_told() -> None:
+def test_changed_diagnosis_is_reported() -> None:
     assert describe_explanations(["kill"]) == ""
     assert describe_explanations(["kill", "partition"]).startswith("The console first suspected kill,")

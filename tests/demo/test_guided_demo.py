@@ -171,7 +171,7 @@ async def play_demo(stage: DemoSession, *, auto: bool = True, script: str = "sto
 
 
 @pytest.mark.parametrize("auto", [True, False])
-async def test_the_story_is_told_to_its_end(auto: bool) -> None:
+async def test_demo_runs_to_its_end(auto: bool) -> None:
     stage = DemoSession()
     code, lines, demo = await play_demo(stage, auto=auto)
     assert code == 0
@@ -195,7 +195,7 @@ async def test_the_story_is_told_to_its_end(auto: bool) -> None:
         assert line in said
 
 
-async def test_a_cluster_that_is_not_well_is_not_broken() -> None:
+async def test_demo_injects_nothing_into_an_unhealthy_cluster() -> None:
     stage = DemoSession(level=Level.YELLOW)
     code, _, demo = await play_demo(stage)
     assert code == 6
@@ -203,14 +203,14 @@ async def test_a_cluster_that_is_not_well_is_not_broken() -> None:
     assert demo.deviations == ["the cluster is YELLOW, so no fault is injected (degraded)"]
 
 
-async def test_a_refusal_ends_it() -> None:
+async def test_refusal_ends_the_demo() -> None:
     stage = DemoSession(refusal=Refusal("QUORUM", "that would take the majority"))
     code, _, demo = await play_demo(stage)
     assert code == 3
     assert demo.deviations == ["refused (QUORUM): that would take the majority"]
 
 
-async def test_what_is_not_back_is_its_exit_code() -> None:
+async def test_partial_revert_sets_the_exit_code() -> None:
     stage = DemoSession(outcome=Outcome.PARTIAL)
     code, lines, _ = await play_demo(stage)
     assert code == 4
@@ -228,7 +228,7 @@ def stop_at(stage: DemoSession, last: int) -> Callable[[int], Any]:
     return stop_demo
 
 
-async def test_a_presenter_may_stop_it_anywhere() -> None:
+async def test_presenter_can_stop_the_demo_in_any_chapter() -> None:
     """The injected faults are reverted."""
     for last in range(1, len(CHAPTERS)):
         stage = DemoSession()
@@ -248,7 +248,7 @@ async def test_to_end_the_last_chapter_is_no_interruption() -> None:
     assert (code, demo.deviations) == (0, [])
 
 
-async def test_a_wait_that_was_given_up_is_said_and_is_no_failure() -> None:
+async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
     stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", None), ("workload", 11.0)))
     code, lines, demo = await play_demo(stage)
     assert (code, demo.deviations) == (0, [])
@@ -268,7 +268,7 @@ async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
     assert stage.live == []
 
 
-async def test_what_did_not_come_is_said_and_the_story_goes_on() -> None:
+async def test_timeout_is_reported_and_the_demo_continues() -> None:
     stage = DemoSession(lanes=(("docker", None), ("probe", None), ("pd", None), ("workload", None)), diagnosis=None)
     stage.load_on = False
     code, lines, demo = await play_demo(stage)
@@ -280,7 +280,7 @@ async def test_what_did_not_come_is_said_and_the_story_goes_on() -> None:
     assert "deviation: nothing was detected within 30 s" in said
 
 
-async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -> None:
+async def test_going_back_to_the_fault_reverts_it_first() -> None:
     """Going back from the regions to detection reverts nothing; going back to the fault reverts everything."""
     stage = DemoSession()
     turns = {5: "detect", 6: "inject"}  # the presenter is waited for at health, load, inject, detect, regions, ...
@@ -297,7 +297,7 @@ async def test_a_presenter_goes_back_and_what_was_injected_is_put_back_first() -
     assert len(stage.injected) == 2
 
 
-async def test_a_refusal_that_is_the_point_goes_on() -> None:
+async def test_expected_refusal_does_not_end_the_demo() -> None:
     """This demo shows the guard's refusal."""
     stage = DemoSession()
     no = Refusal("QUORUM", "that is the majority")
@@ -309,7 +309,7 @@ async def test_a_refusal_that_is_the_point_goes_on() -> None:
     assert "The guard refuses: that is the majority." in stage.captions
 
 
-async def test_nothing_is_said_to_have_happened_before_it_has() -> None:
+async def test_caption_announces_no_event_early() -> None:
     stage = DemoSession()
     before = [f"Next: {CHAPTERS[2].shown_caption}"]
     stage.on_wait = lambda _: before.append(stage.captions[-1]) if not stage.injected else None
@@ -319,7 +319,7 @@ async def test_nothing_is_said_to_have_happened_before_it_has() -> None:
     assert stage.captions[-1] == ""
 
 
-async def test_the_kill_switch_ends_it() -> None:
+async def test_kill_switch_ends_the_demo() -> None:
     stage = DemoSession()
     stage.on_wait = lambda number: stage.kill() if number == 4 else None
     code, _, demo = await play_demo(stage)
@@ -328,7 +328,7 @@ async def test_the_kill_switch_ends_it() -> None:
     assert stage.live == []
 
 
-async def test_an_audience_guesses_before_it_is_said_what_it_was() -> None:
+async def test_fault_stays_hidden_until_the_audience_has_guessed() -> None:
     stage, covered, said = DemoSession(), list[bool](), list[str]()
 
     def answer_as_audience(number: int) -> None:
@@ -349,7 +349,7 @@ async def test_an_audience_guesses_before_it_is_said_what_it_was() -> None:
     assert (6, "It was game-master on tikv1, so the audience's guess, kill tikv1, was wrong.") in lines
 
 
-async def test_a_target_of_ones_own_is_not_told_as_the_script_has_it() -> None:
+async def test_caption_names_the_chosen_target() -> None:
     stage = DemoSession()
     demo = GuidedDemo(
         cast(Session, stage), load_scripts()["store-kill"], PlayOptions(lambda *_: None, auto=True, target="pd0")

@@ -31,7 +31,7 @@ def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
     assert (tmp_path / "demo-notes.json").stat().st_mode & 0o777 == 0o600
 
 
-def test_the_clock_goes_on_in_one_place(tmp_path: Path) -> None:
+def test_notes_clock_updates_in_place(tmp_path: Path) -> None:
     notes, said, shown = NotesFile(tmp_path), list[str](), list[str]()
     steps = iter(
         [lambda: notes.write_chapter(Chapter(3, 7, "Fault", "A store is killed.")), lambda: None, notes.write_end]
@@ -40,7 +40,7 @@ def test_the_clock_goes_on_in_one_place(tmp_path: Path) -> None:
     assert shown == ["00:00  Fault"]
 
 
-def test_a_folder_that_cannot_be_written_costs_the_notes_alone(tmp_path: Path) -> None:
+def test_unwritable_folder_disables_only_the_notes(tmp_path: Path) -> None:
     folder = tmp_path / "gone"
     notes = NotesFile(folder)
     notes.write_chapter(Chapter(1, 7, "Health", "Well."))

@@ -32,7 +32,7 @@ EXPECTED_LINES = {
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", EXPECTED_LINES)
-def test_it_is_played_to_its_end(name: str) -> None:
+def test_script_plays_to_its_end(name: str) -> None:
     """The chapters come in order, without a deviation, and every fault is reverted."""
     played = play_demo(load_scripts()[name], seed=2)
     lines = [line for _, _, line in played.lines]
@@ -63,7 +63,7 @@ def test_the_demo_shows_the_race_with_pd_and_ends_on_the_card() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", [1, 14, 20])
-def test_what_the_game_master_did_can_be_found_out_and_is_timed(seed: int) -> None:
+def test_game_master_fault_is_detected_and_timed(seed: int) -> None:
     """Its fault is detected while it is secret, and the report has the times."""
     played = play_demo(load_scripts()["game-master"], seed=seed)
     lines = [line for _, _, line in played.lines]
@@ -75,7 +75,7 @@ def test_what_the_game_master_did_can_be_found_out_and_is_timed(seed: int) -> No
 
 
 @pytest.mark.thorough
-def test_a_fault_that_ends_by_itself_is_over_in_every_view() -> None:
+def test_self_ending_fault_has_ended_in_every_view() -> None:
     frames = play_demo(load_scripts()["rolling-restart"], seed=1).frames
     card = " ".join(ClosingCard(frames[-1]).format_text().split())
     assert re.search(r"rolling-restart 3 servers \d+ s 0.0 s over before PD noticed", card), card
@@ -84,7 +84,7 @@ def test_a_fault_that_ends_by_itself_is_over_in_every_view() -> None:
     assert not [view for view in frames if UNSEEN in build_cluster_status(view).unhealthy_components.values()]
 
 
-def test_every_kind_that_is_asked_for_exists() -> None:
+def test_scripts_use_only_existing_kinds() -> None:
     asked = {p.kind for s in load_scripts().values() for p in s.chapter if p.does is ChapterAct.INJECT}
     assert asked <= {*KINDS, GAME_MASTER}
 
@@ -99,7 +99,7 @@ def test_every_kind_that_is_asked_for_exists() -> None:
         ("title =", "Invalid value"),
     ],
 )
-def test_a_script_that_cannot_be_played_is_one_line(tmp_path: Path, text: str, why: str) -> None:
+def test_invalid_script_is_a_one_line_error(tmp_path: Path, text: str, why: str) -> None:
     path = tmp_path / "mine.toml"
     path.write_text(text)
     with pytest.raises(ScriptError) as raised:

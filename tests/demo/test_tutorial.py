@@ -55,7 +55,7 @@ async def _finish_lesson() -> list[str]:
 
 
 @pytest.mark.thorough
-def test_every_step_is_over_when_it_has_happened() -> None:
+def test_tutorial_step_completes_on_its_event() -> None:
     assert run_in_virtual_time(_finish_lesson()) == [step.title for step in TUTORIAL_STEPS]
 
 
@@ -78,5 +78,5 @@ async def _skip_steps() -> list[str]:
         return tutorial.done_titles
 
 
-def test_a_step_can_be_passed_over_and_the_lesson_ended() -> None:
+def test_step_can_be_skipped_and_the_lesson_ended() -> None:
     assert run_in_virtual_time(_skip_steps()) == []

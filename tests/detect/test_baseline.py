@@ -41,13 +41,13 @@ def test_a_fall_is_found_and_dated_at_every_scale(seed: int, level: float) -> No
     assert series.level == pytest.approx(level / 4, rel=0.15)
 
 
-def test_it_ends_with_the_first_of_the_baseline_values() -> None:
+def test_anomaly_ends_with_the_first_baseline_value() -> None:
     series, unusual = evaluate_values(FALL, [100] * 30 + [10] * 30 + [100] * 3)
     assert unusual[-3:] == [True, True, False]
     assert series.since == 60
 
 
-def test_nothing_is_unusual_before_the_warm_up() -> None:
+def test_no_value_is_unusual_before_the_warm_up() -> None:
     assert not any(evaluate_values(RISE, [1, 1, 500])[1])
 
 
@@ -57,7 +57,7 @@ def test_a_value_needs_both_the_ratio_and_the_difference(expected: float, then: 
 
 
 @pytest.mark.parametrize(("then", "is_extreme"), [(50, False), (100, True)])
-def test_extreme_is_the_ratio_twice_over(then: float, is_extreme: bool) -> None:
+def test_extreme_value_needs_the_ratio_twice(then: float, is_extreme: bool) -> None:
     assert evaluate_values(RISE, [10] * 10 + [then])[0].is_extreme is is_extreme
 
 

@@ -41,7 +41,7 @@ def freeze_store(stream: Stream, name: str, start: float, end: float) -> Iterato
 
 
 @pytest.mark.thorough
-def test_a_death_of_long_ago_makes_no_incident_of_a_short_freeze(well: tuple[Detection, Stream]) -> None:
+def test_old_death_makes_no_incident_of_a_short_freeze(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(
@@ -56,7 +56,7 @@ def test_a_death_of_long_ago_makes_no_incident_of_a_short_freeze(well: tuple[Det
     assert after[0].ended is not None
 
 
-def test_a_silence_of_a_moment_that_nobody_else_felt_is_a_flicker(well: tuple[Detection, Stream]) -> None:
+def test_brief_uncorroborated_silence_is_a_flicker(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     feed_all(detection, stream.run(40, 41.75))
@@ -67,7 +67,7 @@ def test_a_silence_of_a_moment_that_nobody_else_felt_is_a_flicker(well: tuple[De
 
 
 @pytest.mark.thorough
-def test_an_engine_that_went_away_is_no_cluster_that_went_away(well: tuple[Detection, Stream]) -> None:
+def test_lost_engine_is_not_a_lost_cluster(well: tuple[Detection, Stream]) -> None:
     """The engine's port proxies stop with it: every published port refuses, and every process answers directly."""
     detection, stream = well
 
@@ -88,7 +88,7 @@ def test_an_engine_that_went_away_is_no_cluster_that_went_away(well: tuple[Detec
 
 
 @pytest.mark.parametrize("empty", ["0B", "0 B", "0"])
-def test_a_new_pd_leader_that_knows_no_disk_yet_calls_none_full(well: tuple[Detection, Stream], empty: str) -> None:
+def test_new_pd_leader_without_disk_figures_reports_no_full_disk(well: tuple[Detection, Stream], empty: str) -> None:
     detection, stream = well
     stream.leader, stream.capacity = "pd1", empty
     found = feed_all(detection, stream.run(40, 52))
@@ -105,7 +105,7 @@ def test_operations_that_take_five_times_as_long_are_seen_whatever_the_throughpu
 
 
 @pytest.mark.thorough
-def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, Stream]) -> None:
+def test_stalled_clients_remain_an_incident(well: tuple[Detection, Stream]) -> None:
     """All components are healthy again, so after a while the stall has a cause of its own."""
     detection, stream = well
     stream.ops = 0
@@ -118,7 +118,7 @@ def test_clients_that_get_nothing_done_stay_an_incident(well: tuple[Detection, S
 
 
 @pytest.mark.thorough
-def test_where_everybody_is_late_nobody_is_blamed(well: tuple[Detection, Stream]) -> None:
+def test_no_component_is_blamed_when_all_are_late(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     late = {**OK_ANSWER, "rtt_ms": 80.0}
     for second in range(40, 100):
@@ -164,7 +164,7 @@ def answer_in_turns(stream: Stream, start: int, end: int, turns: dict[str, tuple
     ],
     ids=["its past was luckier", "all rise a little", "far slower", "a quiet host", "the others are far away"],
 )
-def test_late_answers_accuse_only_a_process_that_waits_longer_than_the_others(
+def test_late_responses_blame_only_a_process_slower_than_the_others(
     before: dict[str, tuple[float, ...]], then: dict[str, tuple[float, ...]], accused: list[str]
 ) -> None:
     detection, stream = Detection(), Stream()

@@ -51,7 +51,7 @@ def test_a_refused_status_port_is_seen_by_the_probe_at_once(well: tuple[Detectio
     assert incident.find_detection_times() == {"probe": 30.0}
 
 
-def test_silence_needs_more_than_one_lost_answer(well: tuple[Detection, Stream]) -> None:
+def test_silence_needs_more_than_one_lost_response(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     assert feed_all(detection, stream.observe_at(30)) == ()
@@ -60,7 +60,7 @@ def test_silence_needs_more_than_one_lost_answer(well: tuple[Detection, Stream])
     assert incident.began == pytest.approx(29.5)
 
 
-def test_silence_of_everybody_is_our_own(well: tuple[Detection, Stream]) -> None:
+def test_silence_of_all_components_is_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     for name in STORES:
         stream.broken[name, "status"] = SILENT_ANSWER
@@ -69,7 +69,7 @@ def test_silence_of_everybody_is_our_own(well: tuple[Detection, Stream]) -> None
     assert feed_all(detection, stream.run(30, 36)) == ()
 
 
-def test_a_late_observer_blames_nobody_for_silence(well: tuple[Detection, Stream]) -> None:
+def test_late_observer_blames_no_component_for_silence(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = SILENT_ANSWER
     for obs in stream.run(30, 34):
@@ -132,7 +132,7 @@ def test_a_lost_pd_leader_is_one_incident_and_no_store_is_down(well: tuple[Detec
     assert {"docker", "pd", "probe"} <= set(incident.find_detection_times())
 
 
-def test_zero_throughput_is_an_incident_without_a_place(well: tuple[Detection, Stream]) -> None:
+def test_zero_throughput_is_an_incident_without_a_component(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.ops = 0
     incident = get_only(feed_all(detection, stream.run(30, 34)))
@@ -140,7 +140,7 @@ def test_zero_throughput_is_an_incident_without_a_place(well: tuple[Detection, S
     assert set(incident.find_detection_times()) == {"workload"}
 
 
-def test_a_place_found_later_belongs_to_the_same_incident(well: tuple[Detection, Stream]) -> None:
+def test_component_found_later_joins_the_same_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.ops = 0
     feed_all(detection, stream.run(30, 34))
@@ -150,7 +150,7 @@ def test_a_place_found_later_belongs_to_the_same_incident(well: tuple[Detection,
     assert set(incident.find_detection_times()) == {"workload", "probe"}
 
 
-def test_no_lines_is_the_client_and_not_the_cluster(well: tuple[Detection, Stream]) -> None:
+def test_missing_client_output_is_blamed_on_the_client(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["ycsb", "line"] = None
     incident = get_only(feed_all(detection, stream.run(30, 38)))
@@ -165,7 +165,7 @@ def test_a_load_that_was_stopped_in_order_is_no_incident(well: tuple[Detection, 
     assert feed_all(detection, [build_event(30.1, "die", "ycsb", exitCode="143"), *stream.run(30.25, 45)]) == ()
 
 
-def test_two_that_fall_together_have_one_cause(well: tuple[Detection, Stream]) -> None:
+def test_simultaneous_store_failures_are_one_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     deaths = [build_event(30.0, "die", "tikv0", exitCode="137"), build_event(30.3, "die", "tikv2", exitCode="137")]
     stream.states["tikv0"] = stream.states["tikv2"] = "exited"
@@ -173,7 +173,7 @@ def test_two_that_fall_together_have_one_cause(well: tuple[Detection, Stream]) -
     assert incident.components == ("tikv0", "tikv2")
 
 
-def test_two_that_fall_apart_in_time_are_two(well: tuple[Detection, Stream]) -> None:
+def test_separate_store_failures_are_two_incidents(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     feed_all(detection, [build_event(30.0, "die", "tikv0", exitCode="137")])
     stream.states["tikv0"] = "exited"
@@ -184,7 +184,7 @@ def test_two_that_fall_apart_in_time_are_two(well: tuple[Detection, Stream]) -> 
 
 
 @pytest.mark.thorough
-def test_an_incident_ends_when_its_place_is_well_again(well: tuple[Detection, Stream]) -> None:
+def test_incident_ends_when_its_component_is_healthy_again(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     feed_all(detection, stream.run(30, 40))
@@ -230,7 +230,7 @@ def test_the_data_plane_knows_no_command_and_no_flag() -> None:
 
 
 @pytest.mark.thorough
-def test_a_slow_score_that_only_falls_is_that_of_an_earlier_slowness(well: tuple[Detection, Stream]) -> None:
+def test_falling_slow_score_belongs_to_an_earlier_slowness(well: tuple[Detection, Stream]) -> None:
     """The slow score doubles every 3 s of a slow disk and takes minutes to fall (docs/facts/tikv.md 2.5)."""
     detection, stream = well
     for t, score in ((30, 8), (33, 16), (36, 32)):
@@ -243,7 +243,7 @@ def test_a_slow_score_that_only_falls_is_that_of_an_earlier_slowness(well: tuple
     assert get_only(incidents).ended is not None
 
 
-def test_a_detector_that_fails_is_left_out_and_said_and_the_others_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failing_detector_is_reported_and_the_others_continue(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(self: ThroughputDetector, cluster: Cluster, ledger: Ledger) -> None:
         if cluster.t >= 30:
             raise OverflowError("int too large")
@@ -258,7 +258,7 @@ def test_a_detector_that_fails_is_left_out_and_said_and_the_others_go_on(monkeyp
     assert "it failed and was disabled (OverflowError: int too large)" in lost.error
 
 
-def test_what_cannot_be_folded_is_said_and_the_next_is_folded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fold_error_is_reported_and_the_next_observation_is_folded(monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(cluster: Cluster, obs: Observation) -> Cluster:
         raise ZeroDivisionError
 
@@ -272,7 +272,7 @@ def test_what_cannot_be_folded_is_said_and_the_next_is_folded(monkeypatch: pytes
 
 
 @pytest.mark.thorough
-def test_a_pause_of_years_takes_no_years() -> None:
+def test_gap_of_years_is_processed_quickly() -> None:
     detection = Detection(sparse=True)
     feed_all(detection, Stream().run(0, 30))
     detection.advance(9e7)
@@ -295,7 +295,7 @@ def test_leaders_that_leave_one_after_the_other_are_counted_from_before_the_firs
 
 
 @pytest.mark.thorough
-def test_a_record_of_a_console_at_rest_holds_no_late_heartbeats() -> None:
+def test_record_of_an_idle_console_has_no_late_heartbeats() -> None:
     """The console asked PD for its stores every eight seconds and recorded so; a silent store is still late there."""
     detection, stream = Detection(sparse=True), Stream()
 

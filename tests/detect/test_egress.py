@@ -35,11 +35,11 @@ def is_reported_capped(*rates: float) -> bool:
     ],
     ids=["capped", "late", "steady", "idle"],
 )
-def test_a_cap_is_told_from_latency_by_what_is_sent(then: tuple[float, ...], capped: bool) -> None:
+def test_bandwidth_cap_is_distinguished_from_latency_by_egress(then: tuple[float, ...], capped: bool) -> None:
     assert is_reported_capped(*BASELINE_RATES, *then) is capped
 
 
-def test_it_is_over_when_more_is_sent_again() -> None:
+def test_cap_ends_when_egress_rises_again() -> None:
     assert not is_reported_capped(*BASELINE_RATES, *(125e3,) * 6, *(2590e3, 830e3, 790e3, 800e3, 900e3))
 
 

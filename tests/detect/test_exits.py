@@ -71,7 +71,7 @@ def format_card(pipeline: DiagnosisPipeline, *timers: Timer) -> str:
         ("tikv1", 128, {"logs_shutdown": True}, "kill"),
     ],
 )
-def test_an_end_is_named_by_its_status_and_its_log(name: str, code: int | None, how: dict, fault: str) -> None:
+def test_exit_is_classified_by_its_status_and_log(name: str, code: int | None, how: dict, fault: str) -> None:
     pipeline = end_server(name, code, **how)
     assert [diagnosed.diagnosis.fault for diagnosed in pipeline.diagnosed] == [fault]
     assert count_crashes(pipeline) == (fault == "crash")
@@ -82,7 +82,7 @@ def test_a_segmentation_fault_counts_although_a_fault_ordered_the_end() -> None:
     assert count_crashes(end_server("tikv1", 139, signal="15"), [OrderedEnd("tikv1", 0.0, math.inf)]) == 1
 
 
-def test_an_end_without_a_status_is_not_surely_a_kill() -> None:
+def test_exit_without_a_status_is_not_surely_a_kill() -> None:
     pipeline = end_server("tikv1", None, reason=SILENT_END)
     (diagnosed,) = pipeline.diagnosed
     assert [hypothesis.fault for hypothesis in diagnosed.diagnosis.hypotheses] == ["kill", "crash"]

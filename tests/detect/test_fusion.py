@@ -99,7 +99,7 @@ def test_slow_commits_of_a_store_that_catches_up_are_its_aftermath() -> None:
 @pytest.mark.parametrize(
     ("symptom", "onset", "count"), [(Symptom.SILENT, 12, 1), (Symptom.SILENT, 14, 2), (Symptom.REFUSED, 10, 2)]
 )
-def test_two_that_fail_alike_in_one_moment_have_one_cause(symptom: Symptom, onset: float, count: int) -> None:
+def test_simultaneous_equal_symptoms_have_one_cause(symptom: Symptom, onset: float, count: int) -> None:
     assert len(fuse(build(Symptom.SILENT, "tikv0", 10, 40), build(symptom, "tikv1", onset, 40))) == count
 
 
@@ -110,7 +110,7 @@ def test_deaths_are_one_loop_unless_somebody_kills_a_store_that_was_started_by_h
     assert len(fuse(*(build(Symptom.EXITED, "tikv0", t, t + down_s, value=code) for t in (10, 40, 70)))) == count
 
 
-def test_an_incident_goes_if_its_finding_turns_out_to_have_ended_before() -> None:
+def test_incident_is_dropped_if_its_finding_had_ended_before() -> None:
     fusion, throttled = Fusion(), build(Symptom.THROTTLED, "tikv0", 10, 29)
     quota, eviction = build(Symptom.CPU_LIMITED, "tikv0", 10, 29), build(Symptom.EVICTED, "tikv0", 31, 90)
     changes = {
@@ -134,7 +134,7 @@ def test_a_heavy_loss_that_silences_a_port_now_and_then_is_one_incident() -> Non
     assert list_times(*silences, build(Symptom.PATCHY, "tikv1", 21, 28)) == [("tikv1", 10, 41, 41)]
 
 
-def test_what_clients_feel_belongs_to_the_incident_that_began_with_it() -> None:
+def test_client_findings_join_the_incident_that_began_with_them() -> None:
     silences = build(Symptom.SILENT, "tikv0", 50, 150), build(Symptom.SILENT, "tikv1", 100, 150)
     for onset, component in ((51, "tikv0"), (101, "tikv1")):
         incidents = fuse(*silences, build(Symptom.FALLEN, None, onset, 150))
@@ -156,13 +156,13 @@ def test_a_lost_pd_leader_does_not_follow_from_a_store() -> None:
     assert len(fuse(build(Symptom.SILENT, "pd0", 10, 40), lost)) == 1
 
 
-def test_a_later_incident_is_not_detected_by_what_clients_felt_of_the_one_before() -> None:
+def test_later_incident_is_not_detected_by_earlier_client_findings() -> None:
     slow = [build(Symptom.CLIENT_SLOW, None, *times) for times in ((11, 20), (30, 100))]
     _, later = fuse(build(Symptom.DISK_WAITS, "tikv0", 10, 50), *slow, build(Symptom.FAR, "tikv0", 70, 100))
     assert later.find_detection_times() == {"probe": 70}
 
 
-def test_clients_that_were_slow_long_before_do_not_date_an_act() -> None:
+def test_earlier_client_slowness_does_not_date_a_fault() -> None:
     fall = build(Symptom.FALLEN, None, 30, 90, seen=62)
     assert [i.began for i in fuse(build(Symptom.STORE_LIMITED, "tikv2", 60, 90), fall) if i.facts] == [60]
 
@@ -193,12 +193,12 @@ def test_a_connection_that_broke_earlier_opens_no_incident_when_leaders_move_the
         (Symptom.PAUSED, 1, True),
     ],
 )
-def test_one_vantage_point_is_sure_after_the_time_of_its_symptom(symptom: Symptom, seconds: int, is_sure: bool) -> None:
+def test_single_signal_is_sure_after_the_time_of_its_symptom(symptom: Symptom, seconds: int, is_sure: bool) -> None:
     assert [i.sure for i in fuse(build(symptom, "tikv1", 10, 10 + seconds))] == [is_sure]
 
 
 @pytest.mark.parametrize(("alone", "is_sure"), [(True, True), (False, False)])
-def test_a_second_vantage_point_confirms_unless_it_is_noise(alone: bool, is_sure: bool) -> None:
+def test_second_signal_confirms_unless_it_is_noise(alone: bool, is_sure: bool) -> None:
     felt = build(Symptom.CLIENT_SLOW, None, 10, 13, alone=alone)
     assert [i.sure for i in fuse(build(Symptom.SLOW, "tikv1", 10, 15), felt)] == [is_sure]
 

@@ -50,7 +50,7 @@ def well() -> tuple[Detection, Stream]:
 
 
 @pytest.mark.thorough
-def test_packets_sent_again_to_one_process_are_a_lossy_link(well: tuple[Detection, Stream]) -> None:
+def test_retransmissions_to_one_process_are_a_lossy_link(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     lossy = feed_all(
         detection,
@@ -61,7 +61,7 @@ def test_packets_sent_again_to_one_process_are_a_lossy_link(well: tuple[Detectio
     assert not lossy[0].flicker, "a kernel's count is no impression"
 
 
-def test_a_longer_path_is_told_from_a_slow_process(well: tuple[Detection, Stream]) -> None:
+def test_network_latency_is_distinguished_from_a_slow_process(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     far = feed_all(
         detection,
@@ -71,7 +71,7 @@ def test_a_longer_path_is_told_from_a_slow_process(well: tuple[Detection, Stream
 
 
 @pytest.mark.thorough
-def test_a_slow_process_has_no_longer_path(well: tuple[Detection, Stream]) -> None:
+def test_slow_process_shows_no_network_latency(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     slow = feed_all(
         detection, add_direct_answers(stream, 30, 60, lambda n, _t: build_answer(rtt_ms=60.0 if n == "tikv2" else 1.0))
@@ -80,7 +80,7 @@ def test_a_slow_process_has_no_longer_path(well: tuple[Detection, Stream]) -> No
 
 
 @pytest.mark.thorough
-def test_some_answers_and_some_none_are_loss_and_no_silence(well: tuple[Detection, Stream]) -> None:
+def test_intermittent_responses_are_loss_and_not_silence(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     turns = cycle((False, True, False, False, True))
     patchy = feed_all(
@@ -118,14 +118,14 @@ def throttle_store(stream: Stream, start: float, end: float, held: Callable[[flo
             yield build_stats(obs.t, "tikv1", int(total), int(obs.t * 1e8))
 
 
-def test_a_container_held_back_by_its_quota(well: tuple[Detection, Stream]) -> None:
+def test_cpu_quota_raises_a_throttling_finding(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     found = feed_all(detection, throttle_store(stream, 30, 44, lambda t: 0.5 if t > 34 else 0.0))
     assert Symptom.THROTTLED in list_symptoms(found, "tikv1")
 
 
 @pytest.mark.thorough
-def test_one_burst_of_throttling_is_nobodys_error(well: tuple[Detection, Stream]) -> None:
+def test_single_throttling_burst_is_no_incident(well: tuple[Detection, Stream]) -> None:
     detection, stream = well
     assert feed_all(detection, throttle_store(stream, 30, 50, lambda t: 0.5 if t == 36 else 0.0)) == ()
 
@@ -141,7 +141,7 @@ ENDING_DELAY_MS = (*DELAYED_PATH_MS[:11], 69.0, 67.0, 6.0)
     [(DELAYED_PATH_MS, False), (QUEUED_PATH_MS, True), (FULL_QUEUE_MS, True), (ENDING_DELAY_MS, False)],
     ids=["latency", "a cap", "a low cap", "a latency ends"],
 )
-def test_a_queue_is_told_from_a_long_way_by_its_lengths(
+def test_queueing_is_distinguished_from_latency_by_round_trip_times(
     well: tuple[Detection, Stream], lengths: tuple[float, ...], queue: bool
 ) -> None:
     """The lengths were measured on busy live clusters, at 50 ms of latency and at caps of 1,000 and 200 kbit/s."""

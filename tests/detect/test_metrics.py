@@ -43,12 +43,12 @@ def test_stores_that_wait_together_share_a_busy_host() -> None:
     assert not list_findings(*clusters, scrape_appends(50, {}))
 
 
-def test_one_that_is_far_slower_than_its_busy_host_is_named() -> None:
+def test_store_far_slower_than_its_busy_host_is_named() -> None:
     waits = {"tikv0": 40.0, "tikv1": 1100.0, "tikv2": 45.0}
     assert (Symptom.DISK_WAITS, "tikv1") in list_findings(scrape_appends(30, waits))
 
 
-def test_on_a_busy_host_it_takes_more_to_be_slow() -> None:
+def test_busy_host_raises_the_slow_disk_threshold() -> None:
     assert not list_findings(scrape_appends(30, {"tikv1": 30}, pressure=80))
     assert list_findings(scrape_appends(30, {"tikv1": 80}, pressure=80)) == {(Symptom.DISK_WAITS, "tikv1")}
 
@@ -58,7 +58,7 @@ def test_a_few_writes_are_no_measurement_unless_none_ends() -> None:
     assert list_findings(scrape_appends(30, {"tikv1": 4600}, count=0.2)) == {(Symptom.DISK_WAITS, "tikv1")}
 
 
-def test_a_finding_says_how_long() -> None:
+def test_slow_disk_finding_gives_the_write_latency() -> None:
     detector, ledger = MetricsDetector(), Ledger()
     for cluster in (*(scrape_appends(5.0 * n, {}) for n in range(6)), scrape_appends(30, {"tikv1": 40})):
         run_detector(detector, ledger, cluster)

@@ -13,7 +13,7 @@ JUMP_AT = 42.0
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("ahead", [37.0, 600.0, -37.0, -600.0])
-def test_a_jump_is_no_incident(ahead: float) -> None:
+def test_pd_clock_jump_is_no_incident(ahead: float) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     stream.clock_jump = (JUMP_AT, ahead)
     for observation in stream.run(0, JUMP_AT + 60):

@@ -23,7 +23,7 @@ def list_limit_findings(*rates: float | None) -> list[str]:
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.STORE_LIMITED and f.component == "tikv1"]
 
 
-def test_a_lowered_limit_is_said_with_what_it_was() -> None:
+def test_lowered_store_limit_is_reported_with_its_old_value() -> None:
     (text,) = list_limit_findings(15, 0.1)
     assert text == "tikv1's store limit was cut from 15 peers a minute to 0.1"
 
@@ -33,7 +33,7 @@ def test_a_lowered_limit_is_said_with_what_it_was() -> None:
     [(15, 15), (15, 200, 15), (200, 15), (15, 10), (15, 0.1, 15), (0.1, 0.1), (None, None)],
     ids=["as ever", "raised and set back", "set back", "tuned", "over", "always so", "not told"],
 )
-def test_a_tuned_limit_is_nobodys_error(rates: tuple[float | None, ...]) -> None:
+def test_tuned_store_limit_is_no_finding(rates: tuple[float | None, ...]) -> None:
     assert list_limit_findings(*rates) == []
 
 
@@ -57,18 +57,18 @@ def follow_hold(named: list[int] | None, *states: tuple[int, int], ledger: Ledge
     return [f.text for f in ledger.active.values() if f.symptom is Symptom.HELD_AS_SLOW]
 
 
-def test_a_store_that_pd_holds_as_slow_is_a_fact() -> None:
+def test_slow_store_eviction_is_a_fact() -> None:
     assert follow_hold([7], (1, 0)) == ["PD evicted tikv1 because it was slow"]
     assert follow_hold([], (100, 0)) == []
 
 
-def test_an_old_pd_holds_a_slow_store_until_leaders_return() -> None:
+def test_old_pd_evicts_a_slow_store_until_leaders_return() -> None:
     assert follow_hold(None, (100, 4), (100, 0), (1, 0)) == ["PD has probably evicted tikv1 because it was slow"]
     assert follow_hold(None, (100, 0), (1, 0), (1, 2)) == []
     assert follow_hold(None, (1, 4), (1, 0)) == []
 
 
-def test_the_hold_is_no_incident_of_its_own_while_its_cause_lasts() -> None:
+def test_eviction_is_no_separate_incident_while_its_cause_lasts() -> None:
     ledger = Ledger()
     ledger.report(Symptom.PAUSED, "tikv1", 0.0)
     assert follow_hold([7], (100, 0), ledger=ledger) == []

@@ -22,7 +22,7 @@ def run_terms(stream: Stream, pipeline: DiagnosisPipeline, leaders: str, each_s:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("each_s", "changes"), [(4, 5), (30, 6), (60, 6)])
-def test_it_is_one_incident_that_says_who_led(each_s: int, changes: int) -> None:
+def test_unstable_leadership_is_one_incident_that_names_the_leaders(each_s: int, changes: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "0120102", each_s)
     lasting = [j for j in pipeline.diagnosed if j.incident.ended is None]
@@ -60,7 +60,7 @@ def test_a_change_after_a_failure_has_that_cause() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("absence_s", "transfers"), [(40, 1), (200, 2)])
-def test_the_way_back_belongs_to_a_transfer(absence_s: int, transfers: int) -> None:
+def test_transfer_back_belongs_to_the_first_transfer(absence_s: int, transfers: int) -> None:
     stream, pipeline = Stream(), DiagnosisPipeline()
     end = run_terms(stream, pipeline, "1", absence_s, int(run_terms(stream, pipeline, "0", 20)))
     run_terms(stream, pipeline, "0", 20, int(end))

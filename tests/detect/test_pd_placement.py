@@ -27,12 +27,12 @@ def is_conflict_reported(*seen: Cluster) -> bool:
     return (Vantage.PD, Symptom.UNPLACED, "pd") in ledger.active
 
 
-def test_it_is_told_and_ends_with_the_rule() -> None:
+def test_placement_conflict_is_reported_and_ends_with_the_rule() -> None:
     assert is_conflict_reported(build_cluster(5, 3), build_cluster(10, 4))
     assert not is_conflict_reported(build_cluster(5, 3), build_cluster(10, 4), build_cluster(15, 3))
 
 
-def test_nothing_is_told_of_what_was_always_so_or_has_another_reason() -> None:
+def test_preexisting_or_explained_shortage_is_no_conflict() -> None:
     assert not is_conflict_reported(build_cluster(5, 4))  # a lab with fewer stores than replicas
     assert not is_conflict_reported(build_cluster(5, 3), build_cluster(10, 3, state="Down"))  # a store that is away
     assert not is_conflict_reported(build_cluster(5, None), build_cluster(10, None))  # a PD without placement rules

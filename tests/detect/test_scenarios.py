@@ -67,7 +67,7 @@ def get_diagnosis(watch: DiagnosisPipeline) -> tuple[str, str]:
 
 
 @pytest.mark.thorough
-def test_every_answer_later_by_the_same_is_latency() -> None:
+def test_constant_response_delay_is_diagnosed_as_latency() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
     stream.broken["tikv1", "status"] = SLOW_ANSWER
@@ -88,7 +88,7 @@ def test_slow_appends_are_the_disk_and_slow_commits_alone_are_not() -> None:
 
 
 @pytest.mark.thorough
-def test_a_full_disk_says_so_itself() -> None:
+def test_full_disk_is_diagnosed() -> None:
     stream = ScrapedStream()
     watch = run_pipeline(stream, (0, 60))
     stream.ops = 0
@@ -121,7 +121,7 @@ def restart_store(stream: Stream, name: str, t: float, code: str = "0") -> list[
 
 
 @pytest.mark.thorough
-def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
+def test_sequential_graceful_restarts_are_a_rolling_restart() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     for n, name in enumerate(STORES):
@@ -132,7 +132,7 @@ def test_one_after_the_other_in_order_is_a_rolling_restart() -> None:
 
 
 @pytest.mark.thorough
-def test_a_port_that_closed_before_its_exit_was_told_is_part_of_the_operation() -> None:
+def test_port_closed_before_the_exit_event_belongs_to_the_operation() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     feed_all(watch, restart_store(stream, "tikv0", 30.0))
@@ -156,7 +156,7 @@ def test_crashes_one_after_the_other_are_no_rolling_restart() -> None:
     assert all(j.diagnosis.fault == "kill" and not j.incident.restarted_before for j in watch.diagnosed)
 
 
-def test_when_we_stood_still_nobody_is_blamed() -> None:
+def test_stalled_console_blames_no_component() -> None:
     stream = Stream()
     watch = run_pipeline(stream, (0, 30))
     late: dict[str, Any] = {"error": "ReadTimeout", "msg": "", "rtt_ms": 6000.0}

@@ -59,12 +59,12 @@ def test_silence_at_every_scrape_is_no_incident_on_a_busy_host() -> None:
 
 
 @pytest.mark.thorough
-def test_the_same_silence_is_one_on_an_idle_host() -> None:
+def test_scrape_silence_is_an_incident_on_an_idle_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t % 5 < 2, pressure=5.0))
 
 
 @pytest.mark.thorough
-def test_a_silence_that_lasts_is_one_on_a_busy_host() -> None:
+def test_lasting_silence_is_an_incident_on_a_busy_host() -> None:
     assert Symptom.SILENT in list_symptoms(observe_minute(lambda t: t > 45))
 
 

@@ -42,7 +42,7 @@ def evaluate_scores(*clusters: Cluster) -> Finding | None:
     return ledger.active.get(KEY)
 
 
-def test_a_score_that_rises_is_a_slow_disk_and_one_that_falls_is_over() -> None:
+def test_rising_score_opens_a_slow_disk_finding_and_falling_ends_it() -> None:
     rising = [report_scores(10.0 * n, 1, score, 1) for n, score in enumerate((1, 8, 64))]
     finding = evaluate_scores(*rising)
     assert finding is not None
@@ -114,7 +114,7 @@ def test_link_scores_only_confirm_the_figures_of_the_stores() -> None:
     assert not ledger.active[Vantage.PD, Symptom.NETWORK_SCORE, "tikv1"].alone
 
 
-def test_links_that_are_late_meet_in_one_store() -> None:
+def test_late_links_locate_one_store() -> None:
     """As PD v8.5.7 shows a store under loss: high scores on the links to it, none elsewhere."""
     detector, ledger = SlowScoreDetector(), Ledger()
     for t, scores in (
@@ -128,7 +128,7 @@ def test_links_that_are_late_meet_in_one_store() -> None:
 
 
 @pytest.mark.parametrize(("append_ms", "is_found"), [(80.0, True), (2.5, False)])
-def test_a_disk_that_was_slow_from_the_start_is_told_by_the_others(append_ms: float, is_found: bool) -> None:
+def test_disk_slow_from_the_start_is_found_by_comparing_stores(append_ms: float, is_found: bool) -> None:
     def report(t: float, score: int) -> Cluster:
         cluster, stores = report_scores(t, 1, score, 1), {}
         for name, store in cluster.stores.items():

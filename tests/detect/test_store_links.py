@@ -40,11 +40,11 @@ def list_cut_off(*clusters: Cluster, symptom: Symptom = Symptom.PEERS_LOST) -> l
 HEALTHY_CLUSTERS = [scrape_stores(5.0 * n, cut="nobody") for n in range(6)]
 
 
-def test_links_that_fall_silent_meet_in_the_store_that_is_cut_off() -> None:
+def test_silent_links_locate_the_isolated_store() -> None:
     assert list_cut_off(*HEALTHY_CLUSTERS, scrape_stores(30, "tikv1"), scrape_stores(35, "tikv1"))[-1]
 
 
-def test_one_that_comes_back_cut_off_is_told() -> None:
+def test_store_that_restarts_isolated_is_reported() -> None:
     down = [scrape_stores(30.0 + 5 * n, "tikv1", gone=True) for n in range(4)]
     assert list_cut_off(*HEALTHY_CLUSTERS, *down, *(scrape_stores(50.0 + 5 * n, "tikv1") for n in range(4)))[-1]
 

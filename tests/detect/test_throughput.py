@@ -28,7 +28,7 @@ def test_a_client_that_hangs_from_the_first_second_is_an_incident_within_ten() -
     assert detection.incidents[0].ended is None
 
 
-def test_it_is_over_when_the_client_works_as_before() -> None:
+def test_stall_ends_when_throughput_recovers() -> None:
     detection, stream = open_beside_hanging_client(10)
     stream.ops = 600
     for obs in stream.run(10, 20):
@@ -37,7 +37,7 @@ def test_it_is_over_when_the_client_works_as_before() -> None:
 
 
 @pytest.mark.thorough
-def test_a_client_that_asks_for_less_ends_the_incident() -> None:
+def test_lower_client_target_ends_the_incident() -> None:
     """After an outage a client with a target catches up, and that rate must not count as usual for ten minutes."""
     detection, stream = Detection(), Stream()
     for ops, start, end in ((3 * BASELINE_OPS, 0, 60), (BASELINE_OPS, 60, 160)):

@@ -71,14 +71,14 @@ def check_stall(act: str, seed: int) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("act", ["kill", "isolate-peers", "stop"])
-def test_the_stall_that_is_said_is_the_true_one(act: str) -> None:
+def test_reported_stall_matches_the_true_stall(act: str) -> None:
     check_stall(act, seed=0)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.parametrize("act", ["kill", "pause", "partition", "isolate-peers", "flapping", "stop", "latency"])
-def test_the_stall_that_is_said_is_the_true_one_with_any_seed(act: str, seed: int) -> None:
+def test_reported_stall_matches_the_true_stall_with_any_seed(act: str, seed: int) -> None:
     check_stall(act, seed)
 
 
@@ -132,11 +132,11 @@ CALM = {t: {} for t in range(1, 41)}
         ({t: {"served": "none"} for t in CALM}, NOT_MEASURED),
     ],
 )
-def test_the_sentence_follows_the_rounds(rounds: dict[int, dict], message: str) -> None:
+def test_client_summary_follows_the_read_rounds(rounds: dict[int, dict], message: str) -> None:
     assert describe_client_stats(build_client_stats(fold_rounds(rounds), 10.0, 35.0), is_open=False) == message
 
 
-def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
+def test_check_clients_count_while_no_other_client_reports() -> None:
     cluster = Cluster()
     for t in range(1, 31):
         served = 0 if 20 <= t < 26 else 100
@@ -151,7 +151,7 @@ def test_the_clients_of_the_check_count_while_no_other_is_heard() -> None:
 
 
 @pytest.mark.thorough
-def test_a_client_that_has_ended_is_not_said_to_stall() -> None:
+def test_finished_client_is_not_reported_as_stalled() -> None:
     run = UnheardClient(seed=0)
     run.world.advance(run.world.now + 20)
     began = run.observer.t

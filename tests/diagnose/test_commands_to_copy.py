@@ -25,7 +25,7 @@ SIGNATURE = Signature(FaultWord.PAUSE, "", "", "", "", commands=COMMANDS)
         ("tikv1", "not installed", ()),
     ],
 )  # fmt: skip
-def test_it_names_the_container_and_its_host(container: str, platform: str, commands: tuple[str, ...]) -> None:
+def test_command_names_the_container_and_its_host(container: str, platform: str, commands: tuple[str, ...]) -> None:
     assert (
         tuple(
             fill_commands(SIGNATURE.adapt_to((), load_traits(platform)), KnownComponent("tikv1", container, platform))
@@ -41,7 +41,7 @@ def test_a_command_with_a_blank_is_left_out(store_id: str, commands: list[str]) 
 
 
 @pytest.mark.parametrize("signature", load_signatures().values(), ids=lambda signature: signature.fault)
-def test_nobody_on_kubernetes_is_sent_to_docker(signature: Signature) -> None:
+def test_kubernetes_advice_never_mentions_docker(signature: Signature) -> None:
     for clues in ((), *([clue] for clue in signature.when)):
         adapted = signature.adapt_to(clues, load_traits("kubernetes"))
         texts = (

@@ -17,7 +17,7 @@ def build_hypothesis(fault: str, component: str, p: float) -> Hypothesis:
     return Hypothesis(fault, component, p)
 
 
-def test_two_that_exclude_each_other_carry_the_deciding_test() -> None:
+def test_exclusive_hypotheses_carry_the_deciding_test() -> None:
     ambiguity = find_ambiguity(
         [
             build_hypothesis("pause", "tikv1", 0.6),
@@ -43,7 +43,7 @@ def test_two_that_exclude_each_other_carry_the_deciding_test() -> None:
     ],
     ids=["nothing", "no rival", "unknown leads", "majority", "parts of a whole", "only doubt"],
 )
-def test_no_ambiguity(ranked: list[Hypothesis]) -> None:
+def test_clear_ranking_has_no_ambiguity(ranked: list[Hypothesis]) -> None:
     assert find_ambiguity(ranked) is None
 
 
@@ -51,7 +51,7 @@ def build_diagnosis(fault: str, component: str) -> Diagnosis:
     return Diagnosis(fault, component, 0.8, "", (), "")
 
 
-def test_rules_against_model() -> None:
+def test_disagreement_of_rules_and_model_is_an_ambiguity() -> None:
     ambiguity = compare_diagnoses(build_diagnosis("pause", "tikv1"), build_diagnosis("disk-slow", "tikv1"))
     assert ambiguity is not None
     assert ambiguity.between == ("rules: pause of tikv1", "model: disk-slow of tikv1")

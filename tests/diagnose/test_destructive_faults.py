@@ -16,7 +16,7 @@ from console.sim.physics.world import World
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [FaultWord.LYING_DISK, FaultWord.SNAPSHOTS_FULL, FaultWord.DAMAGED_FILE])
-def test_the_ruined_store_is_named(kind: FaultWord) -> None:
+def test_destructive_fault_is_diagnosed_at_its_store(kind: FaultWord) -> None:
     world = World(ClusterSpec(seed=1, stores=3, regions=12))
     pipeline = DiagnosisPipeline()
     world.advance(WARMUP_S)

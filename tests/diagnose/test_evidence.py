@@ -69,7 +69,7 @@ MADE: dict[Clue, Evidence] = {
 
 
 @pytest.mark.parametrize("clue", Clue)
-def test_every_clue_can_be_had(clue: Clue) -> None:
+def test_every_clue_can_be_produced(clue: Clue) -> None:
     assert clue in MADE, f"show in MADE of this file how console/diagnose/evidence.py makes {clue}"
     assert clue in MADE[clue].clues
 

@@ -46,7 +46,7 @@ def create_client(url: str, **settings: Any) -> ModelClient:
         ({"base_url": "http://gateway", "model": "alias"}, KEY, "anthropic"),
     ],
 )
-def test_who_is_asked(settings: dict[str, Any], environ: dict[str, str], asked: str) -> None:
+def test_settings_choose_the_model_provider(settings: dict[str, Any], environ: dict[str, str], asked: str) -> None:
     model = build_model_settings(DiagnoseSettings(**settings), environ)
     assert ("local" if model.is_local else "anthropic" if model.is_available else "nobody") == asked
 
@@ -67,7 +67,7 @@ async def test_the_narrative_streams_within_the_schema(server: Server, path: str
     assert set(build_kill_bundle().components) < set(fields["component"]["enum"])
 
 
-async def test_it_gets_its_own_headers_and_no_key(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_local_model_gets_its_own_headers_and_no_key(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN"):
         monkeypatch.setenv(name, API_KEY)
     monkeypatch.setenv("ANTHROPIC_CUSTOM_HEADERS", f"x-api-key: {API_KEY}")
@@ -115,7 +115,9 @@ async def test_each_failure_has_its_own_line(server: Server, scenario: str, said
 
 
 @pytest.mark.thorough
-async def test_its_messages_api_ignores_the_schema(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_local_messages_api_without_schema_suggests_openai(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", API_KEY)
     _, line = await collect_failure(ModelClient(replace(create_client(server[1]).settings, is_local=False)))
     assert 'diagnose.api = "openai"' in line

@@ -45,7 +45,7 @@ def build_named_bundle(name: str) -> Bundle:
 
 
 @parametrize_first_quick("name", HOSTILE_NAMES, ids=[ascii(n[:12]) for n in HOSTILE_NAMES])
-def test_all_from_outside_is_within_the_fence_and_the_budget(name: str) -> None:
+def test_external_text_stays_within_the_fence_and_the_budget(name: str) -> None:
     made = build_named_bundle(name)
     prompt = build_user_text(made)
     before, _, rest = prompt.partition(f"<telemetry-{made.fence}>\n")
@@ -59,7 +59,7 @@ def test_all_from_outside_is_within_the_fence_and_the_budget(name: str) -> None:
 
 
 @pytest.mark.thorough
-def test_the_fence_is_drawn_anew() -> None:
+def test_each_prompt_gets_a_new_fence() -> None:
     a, b = build_kill_bundle(), build_kill_bundle()
     assert a == b
     assert a.fence != b.fence
@@ -106,7 +106,7 @@ def read_outcome(text: str) -> DiagnosisAnswer | str:
 @pytest.mark.thorough
 @settings(max_examples=300)
 @given(st.dictionaries(st.sampled_from(sorted(build_answer())), anything, max_size=4))
-def test_an_answer_of_any_types_is_an_answer_or_one_line(fields: dict[str, Any]) -> None:
+def test_answer_of_any_types_gives_a_diagnosis_or_a_one_line_error(fields: dict[str, Any]) -> None:
     found = read_outcome(json.dumps(build_answer(**fields)))
     if isinstance(found, DiagnosisAnswer):
         assert 0 <= found.diagnosis.confidence <= 1
@@ -133,7 +133,7 @@ DEEP_LIST = "[" * 3000 + "]" * 3000
         json.dumps(build_answer(narrative="x" * 60_000)),
     ],
 )
-def test_an_answer_of_any_depth_and_size_is_one_too(text: str) -> None:
+def test_answer_of_any_depth_and_size_is_bounded(text: str) -> None:
     found = read_outcome(text)
     assert len(found) < 300 if isinstance(found, str) else len(found.diagnosis.narrative) <= 4000
 
@@ -162,7 +162,7 @@ events = st.dictionaries(fields, anything | st.dictionaries(fields, anything, ma
 @pytest.mark.thorough
 @settings(max_examples=300)
 @given(st.lists(events, max_size=5), st.lists(st.sampled_from(EVENT_TYPES), min_size=5, max_size=5))
-def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]], kinds: list[str]) -> None:
+def test_events_of_any_types_are_accepted_or_a_one_line_error(said: list[dict[str, Any]], kinds: list[str]) -> None:
     message = Message()
     with contextlib.suppress(DiagnosisError):
         for event, kind in zip(said, kinds, strict=False):
@@ -175,7 +175,7 @@ def test_events_of_any_types_are_taken_or_are_one_line(said: list[dict[str, Any]
 
 @pytest.mark.thorough
 @given(st.text(), st.data())
-def test_the_narrative_is_told_as_it_is_written(text: str, data: st.DataObject) -> None:
+def test_narrative_is_emitted_incrementally(text: str, data: st.DataObject) -> None:
     whole = json.dumps({"narrative": text, "fault": "kill"}, ensure_ascii=data.draw(st.booleans()))
     cuts = sorted(data.draw(st.lists(st.integers(0, len(whole)), max_size=6)))
     pieces = [whole[a:b] for a, b in zip([0, *cuts], [*cuts, len(whole)], strict=True)]
@@ -230,7 +230,7 @@ async def serving(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable[[Ha
     ("write", "status", "is_local"),
     [(send_endless_text, 200, False), *((send_endless_line, s, local) for s in (200, 500) for local in (False, True))],
 )
-async def test_what_has_no_end_is_cut(
+async def test_endless_response_is_cut_off(
     serving: Callable[[Handler, int], Awaitable[str]], write: Handler, status: int, is_local: bool
 ) -> None:
     model = ModelClient(ModelSettings(base_url=await serving(write, status), is_local=is_local))

@@ -94,7 +94,7 @@ def test_the_texts_are_those_that_were_reviewed(request: pytest.FixtureRequest) 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("act", "target"), CASES)
-def test_a_narrative_can_be_read_aloud(act: str, target: str) -> None:
+def test_narrative_is_short_during_and_after_the_fault(act: str, target: str) -> None:
     during, after = tell_fault(act, target)
     assert (after.fault, after.is_over) == (during.fault, True)
     for diagnosis in (during, after):

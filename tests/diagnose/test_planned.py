@@ -36,14 +36,14 @@ def recreate_container(t: float, service: str, code: str) -> list[Observation]:
     ]
 
 
-def test_the_one_that_stands_is_the_new_one() -> None:
+def test_recreated_container_replaces_the_old_one() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "ycsb", "running")])
     (box,) = fold_all([listed, *recreate_container(1.0, "ycsb", "137")]).instances.values()
     assert (box.id, box.name, box.state) == ("new", "lab-ycsb-1", "running")
 
 
 @parametrize_first_quick(("service", "code"), [("tikv1", "0"), ("tikv1", "137"), ("ycsb", "137"), ("ycsb", "1")])
-def test_somebody_at_work_wakes_nobody(service: str, code: str) -> None:
+def test_planned_operation_has_info_severity(service: str, code: str) -> None:
     watch, stream = DiagnosisPipeline(), Stream()
     rows = [build_row("old" if s == service else s, s, "running") for s in stream.states]
     stream.broken["docker", "containers"] = rows
@@ -63,7 +63,7 @@ def test_somebody_at_work_wakes_nobody(service: str, code: str) -> None:
     assert diagnosed.incident.ended is not None
 
 
-def test_one_that_ended_and_was_started_again_is_no_other() -> None:
+def test_restarted_container_does_not_count_as_recreated() -> None:
     listed = Observation(0.0, DOCKER, "containers", [build_row("old", "tikv1", "running")])
     name = "lab-tikv1-1"
     again = [build_event(1, "die", "old", name, "tikv1", exitCode="137"), build_event(3, "start", "old", name, "tikv1")]

@@ -46,7 +46,7 @@ def evaluate_flight(name: str, **how: Any) -> dict[str, Any]:
 
 @parametrize_first_quick("blind", [False, True], ids=["host-aware", "data-plane"])
 @parametrize_first_quick("name", FLIGHTS)
-def test_fault_component_and_times(name: str, blind: bool) -> None:
+def test_record_gives_fault_component_and_times(name: str, blind: bool) -> None:
     reported, answer = FLIGHTS[name], evaluate_flight(name, blind=blind)
     (incident,) = answer["incidents"]
     assert (incident["fault"], incident["component"]) == (reported.fault, reported.component)
@@ -70,7 +70,7 @@ def test_steady_state_raises_nothing(name: str, blind: bool) -> None:
 
 
 @pytest.mark.thorough
-def test_starvation_is_told_by_its_throttling() -> None:
+def test_cpu_starvation_is_diagnosed_by_throttling() -> None:
     (incident,) = evaluate_flight("cpu_quota_leader")["incidents"]
     assert (incident["fault"], incident["component"]) == ("cpu", "tikv1")
 
@@ -84,7 +84,7 @@ def test_starvation_is_told_by_its_throttling() -> None:
         ("overload", "overload", "ycsb"),  # a second client with 64 threads, in a container that is not recorded
     ],
 )
-def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str) -> None:
+def test_faults_seen_only_in_operators_or_traffic_are_diagnosed(name: str, fault: str, component: str) -> None:
     answer = evaluate_flight(name)
     (incident,) = answer["incidents"]
     assert (incident["fault"], incident["component"]) == (fault, component)
@@ -94,7 +94,7 @@ def test_what_only_operators_or_bytes_tell(name: str, fault: str, component: str
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", FLIGHTS)
 @pytest.mark.parametrize("vantage", ALL_VANTAGES)
-def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
+def test_hidden_signal_has_no_detection_time(name: str, vantage: str) -> None:
     answer = evaluate_flight(name, without=(vantage,))
     assert all(vantage not in i["detected_s"] for i in answer["incidents"])
     assert len(answer["incidents"]) <= 1
@@ -102,7 +102,7 @@ def test_a_hidden_vantage_point_saw_nothing(name: str, vantage: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["kill_store_leader", "pause_store_leader"])
-def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
+def test_each_signal_finds_the_component_by_itself(name: str) -> None:
     reported = FLIGHTS[name]
     for vantage in reported.within:
         (incident,) = evaluate_flight(name, without=[v for v in ALL_VANTAGES if v != vantage])["incidents"]
@@ -111,14 +111,14 @@ def test_each_vantage_point_finds_the_component_by_itself(name: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["pause_store_leader", "partition_store_leader"])
-def test_what_the_client_alone_cannot_tell_apart_is_not_told_as_certain(name: str) -> None:
+def test_client_only_diagnosis_has_low_confidence(name: str) -> None:
     (incident,) = evaluate_flight(name, blind=True, without=("docker", "probe", "pd"))["incidents"]
     assert incident["confidence"] < 0.6
     assert FLIGHTS[name].fault in [h["fault"] for h in incident["hypotheses"]]
 
 
 @pytest.mark.thorough
-def test_the_answer_does_not_depend_on_what_the_injector_wrote() -> None:
+def test_diagnosis_does_not_depend_on_injector_lines() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     with_lines = build_report(record)
     record.observations = [o for o in record.observations if o.src != "lab"]
@@ -126,7 +126,7 @@ def test_the_answer_does_not_depend_on_what_the_injector_wrote() -> None:
 
 
 @pytest.mark.thorough
-def test_the_truth_is_told_only_when_asked() -> None:
+def test_ground_truth_is_reported_only_on_request() -> None:
     record = read_record(RECORDS / "kill_store_leader.jsonl.gz")
     assert "truth" not in build_report(record)
     reported = build_report(record, reveal=True)["truth"]
@@ -134,7 +134,7 @@ def test_the_truth_is_told_only_when_asked() -> None:
 
 
 @pytest.mark.thorough
-def test_where_nothing_fits_the_narrative_says_what_was_seen() -> None:
+def test_narrative_lists_the_symptoms_if_no_signature_fits() -> None:
     incident = evaluate_flight("cpu_quota_leader", blind=True)["incidents"][0]
     assert incident["confidence"] < 0.5
     assert "of their usual" in incident["narrative"]

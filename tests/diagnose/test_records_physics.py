@@ -79,7 +79,7 @@ def set_pd_answer(stream: Stream, member: str, answer: Any) -> None:
         stream.broken[member, kind] = answer
 
 
-def test_a_good_word_of_pd_is_old_once_another_member_waits() -> None:
+def test_pd_health_is_stale_once_another_member_hangs() -> None:
     """The frozen leader lets its followers hang one after the other, but neither a store nor a follower failed."""
     recorder, stream = start_recorder()
     stream.states["pd0"] = "paused"
@@ -92,7 +92,7 @@ def test_a_good_word_of_pd_is_old_once_another_member_waits() -> None:
     assert recorder.get_diagnosis() == ("pause", "pd0")
 
 
-def test_what_is_told_of_the_old_leader_after_the_election_is_the_same_incident() -> None:
+def test_late_findings_of_the_old_leader_join_the_same_incident() -> None:
     recorder, stream = start_recorder(blind=True)
     for member in MEMBERS:
         set_pd_answer(stream, member, HUNG_ANSWER)
@@ -115,7 +115,7 @@ def test_two_members_that_refuse_together_are_a_lost_majority_without_the_engine
     assert recorder.get_diagnosis() == ("quorum-loss", "pd")
 
 
-def test_a_member_that_says_it_closes_was_asked_to() -> None:
+def test_member_that_logs_its_shutdown_is_diagnosed_as_stop() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(o for o in stream.run(0, 40) if o.src != "docker")
     set_pd_answer(stream, "pd2", CLOSING_ANSWER)
@@ -125,7 +125,7 @@ def test_a_member_that_says_it_closes_was_asked_to() -> None:
     assert recorder.get_diagnosis() == ("stop", "pd2")
 
 
-def test_without_an_exit_code_a_kill_and_a_stop_look_alike_and_that_is_said() -> None:
+def test_kill_and_stop_are_reported_as_ambiguous_without_an_exit_code() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(o for o in stream.run(0, 40) if o.src != "docker")
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -160,7 +160,7 @@ def test_pds_operators_name_the_store_that_is_emptied() -> None:
     assert recorder.only_incident.incident.ended is None, "the scheduler stays when its operators are done"
 
 
-def test_where_one_store_sends_everything_the_clients_are_slow_there() -> None:
+def test_store_that_sends_everything_is_diagnosed_as_bandwidth() -> None:
     recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
     recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
     stream.ops = 200  # flat: a cap
@@ -168,7 +168,7 @@ def test_where_one_store_sends_everything_the_clients_are_slow_there() -> None:
     assert recorder.get_diagnosis() == ("bandwidth", "tikv2")
 
 
-def test_what_trickles_through_has_a_way_and_is_not_cut_off() -> None:
+def test_trickling_link_is_loss_and_not_partition() -> None:
     recorder, stream, sent = Recorder(), Stream(), dict[str, float]()
     stream.ops = 5000
     recorder.feed(add_shared_stats(stream.run(0, 40), ONE_SERVES, sent))
@@ -178,7 +178,7 @@ def test_what_trickles_through_has_a_way_and_is_not_cut_off() -> None:
     assert recorder.get_diagnosis() == ("loss", "tikv2")
 
 
-def test_a_record_that_held_nothing_of_anybody_was_not_being_written() -> None:
+def test_gap_in_the_record_is_no_incident() -> None:
     recorder, stream = start_recorder()
     recorder.watch.advance(47.0)
     recorder.feed(add_stats(stream.run(47, 60)))
@@ -209,7 +209,7 @@ def test_stores_that_are_sent_more_than_the_client_sends_have_other_clients(
     assert (recorder.get_diagnosis() == ("overload", "ycsb")) is others
 
 
-def test_paused_and_resumed_over_and_over_is_a_pause_each_time() -> None:
+def test_each_repeated_pause_is_diagnosed_as_pause() -> None:
     recorder, stream = start_recorder()
     for turn in range(4):
         t = 40.0 + 8 * turn
@@ -226,7 +226,7 @@ def test_paused_and_resumed_over_and_over_is_a_pause_each_time() -> None:
     ]
 
 
-def test_leaders_that_leave_a_store_that_beats_and_peers_left_pending_are_a_cut_between_stores() -> None:
+def test_leader_loss_and_pending_peers_of_a_live_store_are_a_peer_partition() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(stream.run(0, 60))
     stream.leaders["tikv0"] = 2
@@ -235,7 +235,7 @@ def test_leaders_that_leave_a_store_that_beats_and_peers_left_pending_are_a_cut_
     assert recorder.get_diagnosis() == ("isolate-peers", "tikv0")
 
 
-def test_peers_that_only_lag_for_a_moment_are_nobodys_error() -> None:
+def test_briefly_lagging_peers_are_no_incident() -> None:
     recorder, stream = Recorder(), Stream()
     recorder.feed(stream.run(0, 60))
     stream.leaders["tikv0"] = 2

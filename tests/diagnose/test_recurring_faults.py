@@ -71,7 +71,7 @@ def test_a_member_that_handed_over_long_before_its_stop_is_a_follower() -> None:
     assert "It is a follower" in stage.play("stop", first, 8)[-1].narrative
 
 
-def test_a_crash_loop_is_told_by_its_deaths_and_not_by_the_state_of_its_port() -> None:
+def test_crash_loop_is_diagnosed_by_its_exits_and_not_by_its_port() -> None:
     reported = [d.narrative for d in Stage().play("crash-loop", "tikv1", 20) if d.fault == FaultWord.CRASH_LOOP]
     assert "That happened 5 times." in reported[-1]
     assert not [text for text in reported if "refuse" in text]
@@ -84,7 +84,7 @@ def test_a_loss_that_leaves_a_nearly_constant_rate_is_not_called_a_cap(seed: int
     assert FaultWord.BANDWIDTH not in {d.fault for d in reported}
 
 
-def test_a_cap_is_given_as_the_rival_of_a_loss_where_no_signal_tells_them_apart() -> None:
+def test_cap_is_the_rival_of_a_loss_if_no_signal_distinguishes_them() -> None:
     last = Stage(2).play("loss", "tikv1", 30)[-1]
     assert last.confidence < SURE_CONFIDENCE
     assert last.narrative.endswith("It may also be a bandwidth cap.")

@@ -36,7 +36,7 @@ def test_supporting_evidence_never_lowers_a_score(signature: Signature, present:
 
 
 @given(st.sampled_from(SIGNATURES), st.sets(st.sampled_from(CLUES)))
-def test_a_vantage_point_that_is_not_there_counts_for_nothing(signature: Signature, present: set[str]) -> None:
+def test_missing_signal_does_not_change_the_score(signature: Signature, present: set[str]) -> None:
     found = {clue: weight for clue, weight in signature.weights.items() if clue in present}
     score = signature.prior + sum(found.values())
     if not any(weight > 0 and clue not in REASSURING_CLUES for clue, weight in found.items()):
@@ -45,7 +45,7 @@ def test_a_vantage_point_that_is_not_there_counts_for_nothing(signature: Signatu
 
 
 @pytest.mark.parametrize("signature", [s for s in SIGNATURES if s.missing], ids=lambda s: s.fault)
-def test_what_has_not_had_time_to_appear_is_not_missing(signature: Signature) -> None:
+def test_clue_is_not_missing_before_it_can_appear(signature: Signature) -> None:
     assert score_clues(signature, set(), elapsed=0.0) > score_clues(signature, set(), elapsed=120.0)
 
 
@@ -64,7 +64,7 @@ def freeze_store(name: str, other: str) -> DiagnosisPipeline:
 
 
 @pytest.mark.thorough
-def test_names_do_not_matter() -> None:
+def test_diagnosis_does_not_depend_on_component_names() -> None:
     (a,), (b,) = freeze_store("tikv0", "tikv1").diagnosed, freeze_store("tikv1", "tikv0").diagnosed
     assert (a.diagnosis.fault, b.diagnosis.fault) == ("pause", "pause")
     assert a.diagnosis.confidence == pytest.approx(b.diagnosis.confidence, abs=0.01)
@@ -79,7 +79,7 @@ def start_pipeline(blind: bool = False) -> DiagnosisPipeline:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("code", "fault"), [("137", "kill"), ("0", "stop"), ("143", "stop")])
-def test_the_exit_code_tells_a_kill_from_a_stop(code: str, fault: str) -> None:
+def test_exit_code_distinguishes_a_kill_from_a_stop(code: str, fault: str) -> None:
     watch, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
@@ -90,7 +90,7 @@ def test_the_exit_code_tells_a_kill_from_a_stop(code: str, fault: str) -> None:
     assert diagnosed.diagnosis.fault == fault
 
 
-def test_gone_and_back_is_a_restart() -> None:
+def test_exit_and_return_is_diagnosed_as_restart() -> None:
     watch, stream = start_pipeline(), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     watch.feed(build_event(30.0, "die", "tikv1", exitCode="0"))
@@ -108,7 +108,7 @@ def test_gone_and_back_is_a_restart() -> None:
 
 
 @pytest.mark.thorough
-def test_alive_and_refused_is_a_cut_cable_even_without_the_flag() -> None:
+def test_running_store_that_refuses_is_a_partition_even_without_the_flag() -> None:
     watch, stream = start_pipeline(blind=True), Stream()
     stream.broken["tikv1", "status"] = REFUSED_ANSWER
     stream.stopped_beats["tikv1"] = 30.0
@@ -118,7 +118,7 @@ def test_alive_and_refused_is_a_cut_cable_even_without_the_flag() -> None:
     assert (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == ("partition", "tikv1")
 
 
-def test_two_of_three_is_a_lost_quorum() -> None:
+def test_two_lost_stores_of_three_are_a_quorum_loss() -> None:
     watch, stream = start_pipeline(), Stream()
     for name in ("tikv0", "tikv2"):
         stream.states[name] = "exited"
@@ -143,7 +143,7 @@ def test_a_narrative_is_short_and_says_what_to_do() -> None:
     assert diagnosed.diagnosis.commands == ("docker start lab-tikv1-1",)
 
 
-def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> None:
+def test_process_that_exits_by_itself_is_not_described_as_killed() -> None:
     """A process ends by itself with a panic (2, 101), an abort (134) or a refused flag (1), and the text says so."""
     watch, stream = start_pipeline(), Stream()
     stream.states["tikv1"] = "exited"
@@ -158,7 +158,7 @@ def test_a_process_that_ends_with_a_code_of_its_own_was_killed_by_nobody() -> No
 
 
 @pytest.mark.thorough
-def test_what_clients_still_feel_belongs_to_what_has_happened_since() -> None:
+def test_ongoing_client_findings_move_to_the_later_cause() -> None:
     """A store is cut off, returns, and dies before any operation succeeds: clients never count as healthy."""
     watch, stream = DiagnosisPipeline(), Stream()
     for obs in stream.run(0, 30):

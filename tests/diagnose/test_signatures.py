@@ -65,7 +65,7 @@ def test_a_cut_in_one_direction_is_the_closest_rival_of_a_full_cut() -> None:
     assert [fault for fault, _ in ranked[:2]] == [FaultWord.ISOLATE_PEERS, FaultWord.ONE_WAY]
 
 
-def test_what_fits_nothing_is_unknown() -> None:
+def test_evidence_without_a_signature_ranks_unknown_first() -> None:
     assert rank_faults(*WINS[FaultWord.UNKNOWN], set(Signal))[0][0] == FaultWord.UNKNOWN
 
 

@@ -49,7 +49,7 @@ def test_a_sure_incident_in_its_recovery_is_graver_than_one_that_is_not_sure() -
     assert rank_incident(build_kill(9.0)) > rank_incident(build_other("latency", sure=False))
 
 
-def test_a_suspicion_is_answered_only_once_it_is_firm(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suspicion_is_diagnosed_only_once_it_is_firm(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
     pipeline: Any = SimpleNamespace(diagnosed=(build_kill(9.0, 12.0), build_other("unknown", sure=False)))
     diagnoser = Mock(run=DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 2.0), streaming=False)

@@ -39,7 +39,7 @@ async def collect_with_looks(
         await diagnostician.close()
 
 
-async def test_it_looks_as_often_as_it_may_and_then_answers(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
+async def test_model_uses_its_tool_budget_and_then_answers(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
     """The limit stops a model that asks for ever, before the deadline does."""
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 3)
@@ -58,7 +58,7 @@ async def test_it_looks_as_often_as_it_may_and_then_answers(endpoint: ScriptedEn
     assert len(usage) == 4
 
 
-async def test_without_leave_it_gets_no_tool(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
+async def test_model_gets_no_tool_without_permission(endpoint: ScriptedEndpoint) -> None:  # noqa: F811
     endpoint.behaviour.default = "looks"
     chunks, asked = await collect_with_looks(endpoint, 0)
     assert not asked
@@ -66,7 +66,7 @@ async def test_without_leave_it_gets_no_tool(endpoint: ScriptedEndpoint) -> None
     assert "tools" not in endpoint.requests[0].body
 
 
-def test_what_it_looked_at_is_kept(tmp_path: Path) -> None:
+def test_tool_calls_are_saved_privately(tmp_path: Path) -> None:
     path = save_looks(tmp_path, "inc-1", [ToolCall("pd_query", {"path": "stores"}, "3 stores")])
     assert json.loads(path.read_text()) == [{"tool": "pd_query", "asked": {"path": "stores"}, "said": "3 stores"}]
     assert path.stat().st_mode & 0o077 == 0
@@ -88,7 +88,7 @@ async def _inspect_component(component: str) -> ComponentDetails:
         ("exec", {"command": "rm"}, "no such tool"),
     ],
 )
-async def test_what_is_not_allowed_or_does_not_answer_is_said(name: str, asked: dict[str, Any], said: str) -> None:
+async def test_forbidden_or_failed_tool_call_is_reported(name: str, asked: dict[str, Any], said: str) -> None:
     assert said in await build_model_tools().run_tool(name, asked)
 
 

@@ -39,7 +39,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _is_second_target(item: pytest.Item) -> bool:
     case = getattr(getattr(item, "callspec", None), "params", {})
-    if not item.name.startswith("test_there_and_back") or "tests/engine" not in str(item.path):
+    if not item.name.startswith("test_fault_takes_effect_and_is_reverted") or "tests/engine" not in str(item.path):
         return False
     targets = [target for kind, target in CASES if kind == case["kind"]]
     return bool(case["target"] != targets[len(case["kind"]) % len(targets)])

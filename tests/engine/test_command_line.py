@@ -3,7 +3,7 @@
 import pytest
 
 from tests.faults.test_command_line import (  # noqa: F401 - the same tests on this folder's bed
-    test_injected_and_left_to_the_watchdog,
+    test_watchdog_reverts_the_fault_of_an_inject_command,
 )
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.faults.test_consoles import (  # noqa: F401 - the same tests on this folder's bed
-    test_closing_reverts,
-    test_expiry_by_itself,
+    test_closing_the_session_reverts_its_faults,
+    test_fault_expires_by_itself,
     test_the_kill_switch_is_obeyed_by_the_other_console,
 )
 

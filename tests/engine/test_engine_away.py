@@ -4,8 +4,8 @@ import pytest
 
 from tests.faults.test_engine_away import (  # noqa: F401 - the same tests on this folder's bed
     behind,
-    test_a_session_lives_through_it,
-    test_back_within_the_revert,
+    test_revert_succeeds_if_the_engine_returns_in_time,
+    test_session_survives_an_engine_outage,
 )
 
 pytestmark = [pytest.mark.engine, pytest.mark.thorough]

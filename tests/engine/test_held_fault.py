@@ -13,7 +13,7 @@ pytestmark = pytest.mark.engine
 WRITE_AND_SYNC = "while :; do dd if=/dev/zero of=/data/written bs=256k count=8 conv=fsync; sync; done"
 
 
-async def test_a_disk_that_is_held_back_does_not_delay_its_own_revert(bed: Bed, hand: Hand) -> None:
+async def test_throttled_disk_does_not_delay_its_own_revert(bed: Bed, hand: Hand) -> None:
     """While a container that syncs is limited to 64 kB/s, the engine cannot start another one for minutes."""
     if not (here := (await hand.actor.list_availability())["disk-slow"]).ok:
         pytest.skip(here.reason)

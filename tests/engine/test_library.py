@@ -53,7 +53,7 @@ async def _run_experiment(name: str, lab: Shipped, home: Path) -> Run:
 
 
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)
-async def test_it_runs_to_its_stated_result(
+async def test_experiment_runs_to_its_stated_result(
     name: str, shipped: Shipped, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Confirmed, reverted, with every mandatory gate; canary records went through the store protocol."""

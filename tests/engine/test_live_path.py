@@ -51,7 +51,7 @@ async def open_steady_session(
     ("by_hand", "target", "blind"),
     [("kill", "tikv1", False), ("pause", "tikv2", True), ("kill", "pd1", False), ("kill", "tikv2", True)],
 )
-async def test_what_somebody_else_does_is_an_incident(
+async def test_external_docker_command_is_an_incident(
     bed: RealBed, sessions: Sessions, by_hand: str, target: str, blind: bool
 ) -> None:
     """`docker kill` or `pause` in another terminal is one incident, at the right component, and ends with the fault."""
@@ -99,7 +99,7 @@ async def test_two_consoles_keep_one_ticket(bed: RealBed, sessions: Sessions) ->
         assert [e.what for e in await session.lookups.tickets.read_history(kept.id)] == ["opened", "over"]
 
 
-async def test_hostile_answers_break_nothing(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_session_survives_hostile_responses(bed: RealBed, sessions: Sessions, tmp_path: Path) -> None:
     """Hostile names, log lines and PD answers: the session survives, shows none of them raw, and still sees a death."""
     name = "\x1b]0;owned\x07[bold]tikv9[/bold]\u202e"
     await bed.add_guest("tikv9", {"com.docker.compose.service": name, "[red]evil[/]": "\x1b[2J"})

@@ -15,14 +15,14 @@ from console.platforms.docker.engine import Engine, find_endpoints
 from console.platforms.docker.lab import DockerLab
 from console.session.live import Session
 from tests.faults.bed import LOAD
-from tests.faults.test_every_kind import test_there_and_back  # noqa: F401  (every target runs on Podman)
+from tests.faults.test_every_kind import test_fault_takes_effect_and_is_reverted  # noqa: F401  (every target runs on Podman)
 
 from .conftest import ENGINE_URL, explain_no_standins
 from .test_two_engines import (
     inject,
     session,  # noqa: F401  (a fixture)
-    test_an_engine_that_is_frozen,  # noqa: F401  (run here with a Podman as the second engine)
-    test_an_engine_that_is_killed_during_a_fault,  # noqa: F401
+    test_fault_is_reverted_when_its_killed_engine_returns,  # noqa: F401
+    test_frozen_engine_leaves_its_containers_unobserved,  # noqa: F401  (run here with a Podman as the second engine)
 )
 from .two_engines import SECOND_HOST, JoinedBed, PodmanEngine, TwoEngineBed, explain_no_second_engine
 
@@ -62,7 +62,7 @@ async def lab(two: TwoEngineBed) -> AsyncIterator[DockerLab]:
 
 
 @pytest.mark.parametrize("kind", ["partition", "stop", "loss", "disk-full"])
-async def test_a_fault_on_each_engine(two: TwoEngineBed, session: Session, kind: str) -> None:  # noqa: F811
+async def test_faults_work_on_docker_and_podman(two: TwoEngineBed, session: Session, kind: str) -> None:  # noqa: F811
     """A store that was cut off on Podman still has its address when it is started again."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)

@@ -53,7 +53,7 @@ async def be_ready(*_: object) -> None:
     """The scripts have no ports."""
 
 
-async def test_a_store_is_ruined_in_each_way_and_nothing_remains(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
     record = await scratch_labs.start_lab(lifecycle.ScratchRequest(ScratchSpec(1), "docker"), print, 60)
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())

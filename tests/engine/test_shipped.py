@@ -29,7 +29,7 @@ def another() -> Iterator[Shipped]:
         lab.close()
 
 
-async def test_it_is_well_and_an_experiment_is_confirmed(shipped: Shipped, tmp_path: Path) -> None:
+async def test_shipped_lab_is_healthy_and_confirms_an_experiment(shipped: Shipped, tmp_path: Path) -> None:
     """A new user sees GREEN and a confirmed hypothesis with every mandatory gate, and no fault is left."""
     shell = shipped.create_shell(tmp_path)
     status = await shell.run("status", "--project", shipped.project, "--wait", "60", "--json")
@@ -52,7 +52,7 @@ async def test_the_limit_of_open_files_is_a_number_the_engine_gives(shipped: Shi
     assert limits == [{"Name": "nofile", "Hard": MAX_OPEN_FILES, "Soft": MAX_OPEN_FILES}]
 
 
-async def test_more_open_files_than_the_engine_may_give(another: Shipped, tmp_path: Path) -> None:
+async def test_excessive_open_file_limit_is_a_one_line_error(another: Shipped, tmp_path: Path) -> None:
     """The one line names the services, the reason, the remedy, and the command that removes what is left."""
     shell = another.create_shell(tmp_path, NOFILE="100000000")
     failed = await shell.run("up", "--project", another.project)
@@ -66,7 +66,7 @@ async def test_more_open_files_than_the_engine_may_give(another: Shipped, tmp_pa
     assert another.list_remains() == ""
 
 
-async def test_with_the_older_compose_too(another: Shipped, tmp_path: Path) -> None:
+async def test_lab_works_with_the_older_compose(another: Shipped, tmp_path: Path) -> None:
     """`docker compose` is preferred if both are there; `docker-compose` reads the same file a little differently."""
     old = shutil.which("docker-compose")
     plugin = await asyncio.create_subprocess_exec("docker", "compose", "version", stderr=-3, stdout=-3)

@@ -70,7 +70,7 @@ async def inject(session: Session, kind: str, target: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["kill", "partition", "loss", "cpu", "disk-full"])
-async def test_a_fault_on_each_engine(two: TwoEngineBed, session: Session, kind: str) -> None:
+async def test_kill_switch_reverts_faults_on_both_engines(two: TwoEngineBed, session: Session, kind: str) -> None:
     """Both are in effect at once, and the kill switch reverts both."""
     for target in ("tikv0", "tikv1"):
         await inject(session, kind, target)
@@ -81,7 +81,7 @@ async def test_a_fault_on_each_engine(two: TwoEngineBed, session: Session, kind:
     assert {two.read_status("tikv0"), two.read_status("tikv1")} == {"running"}
 
 
-async def test_an_engine_that_is_killed_during_a_fault(two: TwoEngineBed, session: Session) -> None:
+async def test_fault_is_reverted_when_its_killed_engine_returns(two: TwoEngineBed, session: Session) -> None:
     """The other host's fault is reverted at once; this one's when the engine is back."""
     for target in ("tikv0", "tikv1"):
         await inject(session, "pause", target)
@@ -95,7 +95,7 @@ async def test_an_engine_that_is_killed_during_a_fault(two: TwoEngineBed, sessio
     assert two.read_status("tikv1") == "running"
 
 
-async def test_an_engine_that_is_frozen(session: Session, two: TwoEngineBed) -> None:
+async def test_frozen_engine_leaves_its_containers_unobserved(session: Session, two: TwoEngineBed) -> None:
     """Its containers are unseen, and no incident says that they died."""
     before = {i.id for i in session.view().incidents}
 

@@ -95,7 +95,7 @@ def test_each_mistake_has_its_own_message(fields: dict[str, Any], field: str, ex
     assert found[0].where.startswith("c.yaml:")
 
 
-def test_the_line_is_the_fields_own_and_all_are_told_at_once() -> None:
+def test_all_mistakes_are_reported_with_their_lines() -> None:
     found = parse_campaign("title: x\nexperiments:\n  - tier-client\n  - nothing\nbudget:\n  time: soon\n")
     assert isinstance(found, list)
     assert [(p.where, p.field) for p in found] == [("c.yaml:4", "experiments/1"), ("c.yaml:6", "budget/time")]
@@ -128,7 +128,7 @@ ANY_VALUES = st.recursive(
 @pytest.mark.thorough
 @settings(max_examples=80)
 @given(st.sampled_from(["title", "description", "experiments", "matrix", "budget", "stop_on"]), ANY_VALUES)
-def test_nothing_in_a_field_breaks_the_check(field: str, value: Any) -> None:
+def test_no_field_value_breaks_the_check(field: str, value: Any) -> None:
     """Whatever a field holds, the check ends without an exception."""
     whole = {"title": "x", "experiments": ["tier-client"], field: value}
     from console.experiments.parser import ExperimentDocument
@@ -172,7 +172,7 @@ def test_a_variant_differs_in_its_axes_alone(target: str, duration: int) -> None
         ("domain-n-1", {"target": ""}, "missing"),
     ],
 )
-def test_what_an_experiment_cannot_vary(name: str, axes: dict[str, Any], said: str) -> None:
+def test_invalid_axis_is_refused(name: str, axes: dict[str, Any], said: str) -> None:
     with pytest.raises(AxisError, match=said):
         build_variant(load_experiment(name), axes)
 
@@ -187,7 +187,7 @@ def test_a_parameter_is_an_axis() -> None:
 
 @FEWER_EXAMPLES
 @given(st.lists(st.tuples(st.sampled_from("abcde"), st.sampled_from(["", *"abcde"])), max_size=9))
-def test_what_widens_comes_after_what_it_widens(pairs: list[tuple[str, str]]) -> None:
+def test_wider_experiment_runs_after_the_narrower_one(pairs: list[tuple[str, str]]) -> None:
     """The order is otherwise that of the file, and no run is lost if two experiments widen each other."""
     plain = load_experiment()
     widens = {title: wide for title, wide in pairs}  # noqa: C416 - the last one wins
@@ -221,7 +221,7 @@ def build_sample(t: float, phase: str = "fault", **more: Any) -> Sample:
     )
 
 
-def test_what_an_error_budget_is() -> None:
+def test_error_budget_counts_bad_seconds() -> None:
     """99.9 % of a day allow 86.4 bad seconds; a second is bad if any of four measures is outside its limit."""
     assert SLO_LIMITS.allowed_s == pytest.approx(86.4)
     assert Budget(slo=SLO_LIMITS, error_budget_percent=50).bad_s == pytest.approx(43.2)
@@ -272,5 +272,5 @@ def test_bad_and_unknown_seconds_never_exceed_the_time(steps: list[tuple[float, 
         (Budget(slo=SLO_LIMITS), CampaignSpending(bad_s=86.3), ""),
     ],
 )
-def test_the_budget_is_looked_at_before_each_run(limits: Budget, spent: CampaignSpending, said: str) -> None:
+def test_budget_is_checked_before_each_run(limits: Budget, spent: CampaignSpending, said: str) -> None:
     assert budget.find_budget_excess(limits, spent, load_experiment()) == said

@@ -81,7 +81,7 @@ def test_references_and_rollbacks_are_read() -> None:
 
 
 @pytest.mark.thorough
-async def test_every_probe_is_held_against_its_own_tolerance() -> None:
+async def test_every_probe_is_checked_against_its_own_tolerance() -> None:
     """Foreign probes use their providers, the console's own use the last sample; the first failure ends the check."""
     state = await evaluate_hypothesis(FOREIGN_EXPERIMENT, STEADY_SAMPLE)
     assert state is not None
@@ -117,7 +117,7 @@ async def test_an_action_that_fails_says_why(provider: dict[str, Any], said: str
 
 
 @pytest.mark.thorough
-async def test_a_secret_that_is_not_there_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_secret_is_a_one_line_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("EXCHANGE_TOKEN")
     with pytest.raises(RuntimeError, match="EXCHANGE_TOKEN") as failed:
         await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0])
@@ -125,7 +125,7 @@ async def test_a_secret_that_is_not_there_is_one_line(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.thorough
-async def test_configuration_is_filled_in_and_what_is_printed_is_no_answer() -> None:
+async def test_configuration_is_substituted_and_stdout_cannot_forge_the_result() -> None:
     """A provider that writes to standard output cannot forge the answer, and secrets are removed from it."""
     assert await perform_activity(FOREIGN_EXPERIMENT, FOREIGN_EXPERIMENT["method"][0]) == "swap tikv1"
     loud = {"type": "python", "module": "builtins", "func": "print", "arguments": {"sep": '{"status": "succeeded"}'}}
@@ -148,7 +148,7 @@ class Performing(FakeWorld):
         return "done"
 
 
-async def test_their_actions_are_the_fault_and_their_rollbacks_are_carried_out() -> None:
+async def test_foreign_actions_and_rollbacks_are_run() -> None:
     world = Performing()
     course = await Execution(import_experiment(), world, lambda what, said: None).run()
     run = evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 160.0, ["test"], "/tmp/x.jsonl"))
@@ -161,7 +161,7 @@ async def test_their_actions_are_the_fault_and_their_rollbacks_are_carried_out()
     assert (run.rollback, run.exit_code) == (Outcome.FAILED, 4)
 
 
-async def test_a_hypothesis_of_theirs_that_does_not_hold_stops_it_before_anything_is_done() -> None:
+async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:
     bad = HypothesisState(
         False, (ProbeResult("right-version", False, "2.7"), ProbeResult("covered", None, "not asked"))
     )
@@ -180,7 +180,7 @@ def build_python_probe(module: str, func: str, **arguments: Any) -> dict[str, An
 
 
 @pytest.mark.thorough
-async def test_one_process_serves_a_run_and_remembers() -> None:
+async def test_one_process_serves_a_run_and_keeps_its_state() -> None:
     """A module's state is there for the next activity; after one that hangs, a new process serves the next."""
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
     try:
@@ -195,7 +195,7 @@ async def test_one_process_serves_a_run_and_remembers() -> None:
 
 
 @pytest.mark.thorough
-async def test_an_activity_that_ends_the_process_has_failed_and_no_more() -> None:
+async def test_activity_that_ends_the_process_only_fails() -> None:
     toolkit = ToolkitProcess(FOREIGN_EXPERIMENT)
     try:
         with pytest.raises(RuntimeError, match="exit code 7"):

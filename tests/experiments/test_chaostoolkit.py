@@ -39,7 +39,7 @@ def test_every_file_is_valid_for_chaos_toolkit(monkeypatch: pytest.MonkeyPatch) 
         ensure_experiment_is_valid(load_experiment(str(path)))
 
 
-def test_discovery_lists_what_there_is() -> None:
+def test_discovery_lists_actions_and_probes() -> None:
     from console.experiments import chaostoolkit
 
     found = chaostoolkit.discover()
@@ -75,7 +75,7 @@ async def test_chaos_run_goes_through_our_journal(cluster: SimServer, tmp_path: 
 
 
 @pytest.mark.thorough
-def test_what_the_guard_refuses_fails_the_activity(cluster: SimServer) -> None:
+def test_guard_refusal_fails_the_activity(cluster: SimServer) -> None:
     """The activity fails with the guard's own sentence, and the journal stays empty."""
     from chaoslib.exceptions import ActivityFailed
 

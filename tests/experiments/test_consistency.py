@@ -179,7 +179,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
 
 @pytest.mark.thorough
-def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experiment(explore: Any, tmp_path: Path) -> None:
+def test_seed_repeats_the_schedule_and_a_failing_one_is_saved(explore: Any, tmp_path: Path) -> None:
     worlds = [CheckedWorld(), CheckedWorld(analysis=VIOLATED)]
     answer = explore(worlds, "--seed", "7", "--no-shrink", "--out", str(tmp_path / "found.yaml"))
     first, second = (each["experiment"] for each in answer["rounds"])
@@ -192,7 +192,7 @@ def test_a_seed_repeats_the_schedule_and_one_that_fails_is_saved_as_an_experimen
 
 
 @pytest.mark.thorough
-def test_a_round_that_fails_is_cut_down_to_the_faults_that_fail_in_the_same_way(explore: Any) -> None:
+def test_failing_round_is_shrunk_to_the_faults_that_fail_alike(explore: Any) -> None:
     def choose_world(experiment: Any) -> CheckedWorld:
         kinds = {step.kind for step in experiment.method}
         if {"random-merge", "kill"} <= kinds:

@@ -154,7 +154,9 @@ def remove_repeats(watch_log: list[str]) -> list[str]:
 
 
 @pytest.mark.parametrize("path", VALID_FILES, ids=lambda p: p.stem)
-async def test_it_runs_as_it_does_with_chaos(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_corpus_file_runs_as_with_chaostoolkit(
+    path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     run, ours, theirs = await run_with_both(path, tmp_path, monkeypatch)
     assert ours == theirs
     deviated = build_journal(run)["deviated"]
@@ -162,7 +164,7 @@ async def test_it_runs_as_it_does_with_chaos(path: Path, tmp_path: Path, monkeyp
 
 
 @pytest.mark.parametrize("dry", ["actions", "probes", "activities", "pause"])
-async def test_dry_runs_leave_out_what_they_do_with_chaos(
+async def test_dry_runs_skip_the_same_activities_as_chaostoolkit(
     dry: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = CORPUS_FOLDER / "valid" / "controls.yaml"
@@ -172,7 +174,7 @@ async def test_dry_runs_leave_out_what_they_do_with_chaos(
 
 
 @pytest.mark.parametrize("strategy", ["continuously", "during-method-only"])
-async def test_failing_fast_ends_the_method_and_deviates_from_nothing(
+async def test_fail_fast_ends_the_method_without_a_deviation(
     strategy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Chaos Toolkit reports the run as failed and not deviated; the console rejects the hypothesis."""
@@ -210,7 +212,7 @@ def build_slow_action(word: str) -> dict[str, Any]:
     return {"type": "action", "name": word, "provider": {"type": "process", "path": "sh", "arguments": ["-c", script]}}
 
 
-async def test_a_look_in_between_that_fails_is_told_and_ends_nothing_by_itself(
+async def test_failed_continuous_probe_is_reported_and_does_not_end_the_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = add_our_block(
@@ -226,7 +228,7 @@ async def test_a_look_in_between_that_fails_is_told_and_ends_nothing_by_itself(
 
 
 @pytest.mark.parametrize("path", INVALID_FILES, ids=lambda p: p.stem)
-async def test_what_chaos_does_not_take_is_not_taken(path: Path, tmp_path: Path) -> None:
+async def test_file_that_chaostoolkit_rejects_is_rejected(path: Path, tmp_path: Path) -> None:
     """The problem is reported with file, line and field."""
     file = add_our_block(path, tmp_path)
     process = await asyncio.create_subprocess_exec(
@@ -269,7 +271,7 @@ def replace_value(data: Any, path: tuple[Any, ...], value: Any) -> dict[str, Any
 
 @pytest.mark.parametrize("path", [library.find_experiment("domain-n-1"), CORPUS_FOLDER / "valid" / "controls.yaml",
                                   CORPUS_FOLDER / "valid" / "substitution.yaml"], ids=lambda p: p.stem)  # fmt: skip
-def test_a_file_may_hold_anything_anywhere(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_never_raises_on_arbitrary_values(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The check reports one line for each problem or accepts the file, and never raises."""
     monkeypatch.syspath_prepend(str(CORPUS_FOLDER))
     data = {"runtime": {"hypothesis": {}}, "tags": ["a"], "extensions": [CONSOLE_BLOCK], **read_document(path).data}

@@ -64,7 +64,7 @@ def list_named(diagnosed: object, component: str) -> list[str]:
 
 
 @pytest.mark.parametrize("server", PLATFORMS, indirect=True)
-async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: SimServer, session: Session) -> None:
+async def test_crash_with_a_supervisor_restart_is_reported_and_kept(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic_under_supervisor(world, "tikv1"))
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
     assert await session.wait_until(lambda: server.call(lambda w: w.find_container("tikv1").running), TIMEOUT_S)
@@ -98,7 +98,7 @@ async def test_a_crash_that_a_supervisor_has_mended_is_told_and_kept(server: Sim
         assert list_named(replay.diagnosed, "tikv1") == ["crash", "kill"]
 
 
-async def test_a_panic_of_pd_is_told(server: SimServer, session: Session) -> None:
+async def test_pd_panic_is_reported(server: SimServer, session: Session) -> None:
     server.call(lambda world: panic(world.engine, world.find_container("pd2")))
     assert await session.wait_until(lambda: session.view().cluster.crashes, TIMEOUT_S)
     (crash,) = await session.list_crashes(0.0, allows_kills=False)

@@ -44,7 +44,7 @@ def check_data(data: object) -> Experiment:
     return found
 
 
-def test_a_prompt_in_anybodys_words() -> None:
+def test_free_form_prompt_becomes_an_experiment() -> None:
     draft = draft_experiment(PROMPT)
     e = check_data(draft.data)
     assert (e.title, e.environment, e.duration_s, e.max_targets) == ("Lose the busiest store", "staging", 90, 1)
@@ -56,7 +56,7 @@ def test_a_prompt_in_anybodys_words() -> None:
 
 
 @pytest.mark.parametrize("path", library.list_files(), ids=lambda p: p.stem)
-def test_what_brief_prints_comes_back(path: Path) -> None:
+def test_brief_survives_the_round_trip(path: Path) -> None:
     e = check_experiment(read_document(path))
     assert isinstance(e, Experiment)
     ours = draft_experiment(build_brief(e, None)).data["extensions"][0]
@@ -69,7 +69,7 @@ def test_what_brief_prints_comes_back(path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "#", "x" * 100_000, "# a\n" * 5000, "\x1b[2J \ud800", "Duration: 9999 min"])
-def test_nothing_is_guessed(text: str) -> None:
+def test_missing_fields_are_gaps_and_not_guessed(text: str) -> None:
     draft = draft_experiment(text)
     assert any(gap.startswith("method: no fault is named; one of ") for gap in draft.gaps)
     assert any(gap.startswith("hypothesis") for gap in draft.gaps)
@@ -77,7 +77,7 @@ def test_nothing_is_guessed(text: str) -> None:
 
 
 @pytest.mark.parametrize("word", ["Kill", "Pause", "Restart"])
-def test_a_fault_by_its_own_name_can_be_written_down(word: str) -> None:
+def test_fault_can_be_given_by_its_name(word: str) -> None:
     draft = draft_experiment(f"# {word} a store\n\nPlease write an experiment that lasts 30 s.\n")
     written = yaml.safe_load(yaml.safe_dump(draft.data))
     assert written["method"][0]["provider"]["arguments"]["kind"] == word.lower()
@@ -135,7 +135,7 @@ When Dr. No's store is gone, the system should:
     [LABELLED, re.sub(r"\*\*(.+):\*\* ?", r"### \1\n\n", LABELLED), "\x1b[1m" + LABELLED.replace(" ", "\xa0")],
     ids=["labels", "headings", "pasted"],
 )
-def test_every_part_is_taken_over_or_named(text: str) -> None:
+def test_every_part_is_imported_or_named(text: str) -> None:
     draft = draft_experiment(text)
     e = check_data(draft.data)
     assert (e.title, e.type, e.environment) == ("Lose a store", "Schedule", "test")
@@ -166,7 +166,7 @@ def test_a_target_and_a_condition_may_be_plain_words() -> None:
     assert own["abort_if"] == ["moving > 120 s", "throughput < 50%"]
 
 
-def test_running_text_is_read_where_no_field_stands() -> None:
+def test_prose_is_parsed_where_a_field_is_missing() -> None:
     draft = draft_experiment(
         "## Context\nAdd 200ms of latency to tikv0 for two minutes on staging. I expect throughput to stay above 50%. "
         "Stop if errors go over 5% or rebalancing takes longer than 2 minutes."

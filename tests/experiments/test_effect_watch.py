@@ -47,7 +47,7 @@ def test_a_secret_in_the_log_fails_its_criterion():
     assert evaluate("logged_secrets = 0", watch_kill({20: "[2026/01/01] retry with password=hunter2222"})) is False
 
 
-def test_without_a_log_nothing_is_claimed():
+def test_log_criteria_are_not_measured_without_a_log():
     run = watch_kill({}, has_log=False)
     assert "not measured" in " ".join(build_connections_section(run))
     assert evaluate("logged_secrets = 0", run) is None

@@ -68,7 +68,7 @@ def load_short_experiment() -> Experiment:
         (ProcessIdentity(2**22 - 3, "", identify_this_process().boot), False),
     ],
 )
-async def test_whether_a_run_is_under_way(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:
+async def test_run_status_follows_its_process(tmp_path: Path, process: ProcessIdentity, alive: bool) -> None:
     db = await Database.open(tmp_path / "console.db")
     place = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")
     await started_runs.add_begun_run(db, "r1", load_short_experiment(), place, 1.0, "/nowhere")

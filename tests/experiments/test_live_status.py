@@ -19,7 +19,7 @@ async def collect_statuses(world: FakeWorld) -> list[LiveStatus]:
     return seen
 
 
-async def test_the_gauges_show_what_was_what_is_and_what_differs() -> None:
+async def test_gauges_show_baseline_live_and_delta() -> None:
     found = await collect_statuses(FakeWorld(loss=0.6))
     assert {s.phase for s in found} == {"baseline", "fault", "recovery"}
     fault = [s for s in found if s.phase == "fault"][-1]
@@ -47,7 +47,7 @@ async def test_no_criterion_is_evaluated_before_the_fault_and_no_gate_is_passed_
     assert {g.name: g.passed for g in after.gates}["Rollback Complete"] is True
 
 
-async def test_what_deviates_and_was_not_meant_is_named() -> None:
+async def test_unintended_deviation_is_named() -> None:
     found = await collect_statuses(FakeWorld(blame=("tikv0", "tikv1")))
     fault = [s for s in found if s.phase == "fault"][-1]
     assert "beyond that tikv0" in next(g.message for g in fault.gates if g.name == "Blast Radius Measured")

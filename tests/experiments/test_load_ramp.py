@@ -115,7 +115,7 @@ async def test_the_peak_is_measured_and_each_step_is_its_share() -> None:
     assert [m.what for m in run.marks].count("reverted") == 4
 
 
-async def test_what_was_measured_is_in_report_and_journal() -> None:
+async def test_load_steps_are_in_report_and_journal() -> None:
     run = await run_experiment(LoadedWorld(), read_ramp())
     text = build_report(run)
     assert "## Load steps" in text
@@ -158,9 +158,7 @@ UNMEASURED_CASES: list[tuple[str, Callable[[], LoadedWorld], str, int]] = [
 @pytest.mark.parametrize(
     ("world", "why", "injected"), [u[1:] for u in UNMEASURED_CASES], ids=[u[0] for u in UNMEASURED_CASES]
 )
-async def test_what_cannot_be_measured_is_not_guessed(
-    world: Callable[[], LoadedWorld], why: str, injected: int
-) -> None:
+async def test_unmeasurable_peak_fails_the_run(world: Callable[[], LoadedWorld], why: str, injected: int) -> None:
     made = world()
     run = await run_experiment(made, read_ramp())
     assert (run.status, run.exit_code, run.rollback) == (Status.FAILED, 6, Outcome.COMPLETE)
@@ -175,7 +173,7 @@ async def test_a_store_that_restarts_is_counted_from_there() -> None:
     assert run.loads[0].reached == pytest.approx(8000, rel=0.01)
 
 
-async def test_a_step_that_does_not_come_back_whole_is_the_last() -> None:
+async def test_incomplete_revert_ends_the_ramp() -> None:
     world = LoadedWorld(outcome=Outcome.PARTIAL)
     run = await run_experiment(world, read_ramp())
     assert run.exit_code == 4
@@ -240,7 +238,7 @@ def test_each_mistake_has_its_own_message(change: Callable[[dict[str, Any]], Non
     assert said in found.message
 
 
-def test_the_line_is_the_arguments_own() -> None:
+def test_mistake_names_the_line_of_its_argument() -> None:
     text = RAMP_TEXT.replace("percent_of_peak: 85}", "percent_of_peak: 185}")
     line = next(n for n, row in enumerate(text.splitlines(), 1) if "percent_of_peak: 185" in row)
     found = check_experiment(parse_document(text.encode(), "ramp.yaml"))
@@ -267,7 +265,7 @@ def test_chaos_run_says_that_it_measures_no_peak() -> None:
 
 
 @pytest.mark.parametrize(("rate", "target"), [(0, 0), (0.4, 1), (1, 1), (5400, 5400), (5400.2, 5401)])
-def test_a_rate_is_a_target_and_never_all_it_can(rate: float, target: int) -> None:
+def test_rate_is_a_target_and_never_unlimited(rate: float, target: int) -> None:
     """go-ycsb reads whole numbers, and takes 0 for no limit."""
     spec = InjectionSpec("x", {"threads": 128, "rate": rate}, 60)
     assert Overload().build_properties(spec) == ["threadcount=128", f"target={target}"]

@@ -30,7 +30,7 @@ def test_the_longest_outage_is_named(later: list[float | None], seconds: float |
     assert summarize_outage(samples) == (seconds, message)
 
 
-async def test_the_outage_stands_beside_the_verdict() -> None:
+async def test_report_shows_the_outage_beside_the_verdict() -> None:
     run = await run_experiment(FakeWorld(loss=1.0))
     assert run.outage.startswith("Nothing was served for 4")
     assert build_report(run).splitlines()[4] == f"**{run.outage}.**"

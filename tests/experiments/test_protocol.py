@@ -157,7 +157,7 @@ async def run_experiment(world: FakeWorld, e: Experiment | None = None) -> Run:
     return evaluate_run(course, RunSetting("r1", "lab", "LIVE", 100.0, 100.0 + world.t, ["test"], "/tmp/x.jsonl"))
 
 
-async def test_confirmed() -> None:
+async def test_confirmed_run_has_all_phases_and_consistent_figures() -> None:
     """All phases come in order, and report, journal and plot have the same figures."""
     world = FakeWorld()
     run = await run_experiment(world)
@@ -189,7 +189,7 @@ async def test_confirmed() -> None:
     assert "injected" in picture
 
 
-async def test_a_cluster_that_stays_ill_is_rejected_with_its_diagnosis() -> None:
+async def test_cluster_that_stays_unhealthy_is_rejected_with_its_diagnosis() -> None:
     run = await run_experiment(FakeWorld(sick_after=True), build_experiment(success_criteria=["throughput >= 50%"]))
     assert run.status is Status.REJECTED
     assert run.why.endswith("an incident is open: tikv1; the diagnosis is kill of tikv1")
@@ -217,7 +217,9 @@ ENDINGS: list[tuple[str, Callable[[], FakeWorld], Status, int, str]] = [
 
 
 @pytest.mark.parametrize(("world", "status", "code", "why"), [e[1:] for e in ENDINGS], ids=[e[0] for e in ENDINGS])
-async def test_every_other_ending(world: Callable[[], FakeWorld], status: Status, code: int, why: str) -> None:
+async def test_each_unconfirmed_run_has_its_status_and_exit_code(
+    world: Callable[[], FakeWorld], status: Status, code: int, why: str
+) -> None:
     run = await run_experiment(world())
     assert (run.status, run.exit_code) == (status, code), run.why
     assert why in run.why or any(why in v.criterion for v in run.verdicts if v.passed is not True)
@@ -234,14 +236,14 @@ REASONS: list[tuple[FakeWorld, dict[str, Any], str]] = [
 
 
 @pytest.mark.parametrize(("world", "changes", "reason"), REASONS, ids=["duration", "kill switch", "abort condition"])
-async def test_the_revert_says_what_ended_the_faults(world: FakeWorld, changes: dict[str, Any], reason: str) -> None:
+async def test_revert_reason_says_why_the_faults_ended(world: FakeWorld, changes: dict[str, Any], reason: str) -> None:
     run = await run_experiment(world, build_experiment(**changes))
     assert world.revert_reason.startswith(reason)
     (said,) = [m.message for m in run.marks if m.what == "putting back"]
     assert said == f"1 injection: {world.revert_reason}"
 
 
-async def test_nothing_is_injected_into_what_is_not_steady() -> None:
+async def test_unsteady_cluster_gets_no_injection() -> None:
     """Without a steady baseline no experiment begins."""
     world = FakeWorld()
     run = await run_experiment(world, build_experiment(steady_state={"latency_ms": 1}))
@@ -271,9 +273,7 @@ async def test_a_client_elsewhere_is_no_reason_to_refuse_a_run() -> None:
 
 
 @pytest.mark.parametrize(("has_client", "needs_canary"), [(True, False), (False, True)], ids=["unwritable", "insisted"])
-async def test_nothing_is_injected_without_the_records_that_damage_would_show_in(
-    has_client: bool, needs_canary: bool
-) -> None:
+async def test_run_without_canary_records_is_refused(has_client: bool, needs_canary: bool) -> None:
     world = FakeWorld(canary_missing="no load generator is running", has_client=has_client)
     run = await run_experiment(world, build_experiment(**({"canary": True} if needs_canary else {})))
     assert (run.exit_code, run.refused, run.rollback) == (3, "NO_CANARY", Outcome.COMPLETE)
@@ -281,7 +281,7 @@ async def test_nothing_is_injected_without_the_records_that_damage_would_show_in
     assert "inject kill n-1" not in world.calls
 
 
-async def test_an_abort_condition_ends_it_and_is_named() -> None:
+async def test_abort_condition_ends_the_run_and_is_named() -> None:
     world = FakeWorld(loss=0.9)
     run = await run_experiment(world, build_experiment(abort_if=["throughput < 20% for 3 s"]))
     assert (run.status, run.exit_code) == (Status.REJECTED, 1), "what was measured has said no"
@@ -306,7 +306,7 @@ async def test_an_abort_condition_may_hold_after_the_restore_alone() -> None:
     assert well.status is Status.CONFIRMED, well.why
 
 
-async def test_an_activity_that_fails_ends_it_and_all_is_reverted() -> None:
+async def test_failing_activity_ends_the_run_and_reverts_all() -> None:
     whole = yaml.safe_load(EXPERIMENT_TEXT)
     whole["method"].append({"type": "action", "name": "theirs", "provider": {"type": "process", "path": "false"}})
     found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "x.yaml"))
@@ -318,7 +318,7 @@ async def test_an_activity_that_fails_ends_it_and_all_is_reverted() -> None:
     assert world.calls[-2:] == ["put back", "hypothesis"]
 
 
-async def test_cancelled_in_the_middle_it_reverts_first() -> None:
+async def test_cancelled_run_reverts_first() -> None:
     world = FakeWorld()
     execution = Execution(build_experiment(), world, lambda what, said: None)
     task = asyncio.create_task(execution.run())
@@ -333,7 +333,7 @@ async def test_cancelled_in_the_middle_it_reverts_first() -> None:
     assert world.t - world.reverted_at < 5, "whoever ends it does not wait for a recovery"
 
 
-async def test_who_deviated_is_measured_and_not_assumed() -> None:
+async def test_deviating_components_are_measured() -> None:
     run = await run_experiment(FakeWorld(blame=("tikv1", "tikv2")))
     assert (run.intended, run.deviated) == (("tikv1",), ("tikv1", "tikv2"))
     assert "Beyond the intended: tikv2" in build_report(run)
@@ -351,7 +351,7 @@ async def test_untrusted_text_stays_text_in_the_report() -> None:
     assert "\n# b" not in text
 
 
-async def test_what_is_measured_of_a_gap_is_told_with_its_cost() -> None:
+async def test_outage_is_reported_with_its_cost() -> None:
     """The gap is reported in seconds, with the operations that the baseline would have done, and with advice."""
     run = await run_experiment(FakeWorld(loss=1.0), build_experiment(success_criteria=["detection < 60 s"]))
     (gap,) = [s for s in run.unexpected if "0 ops/s" in s]
@@ -370,7 +370,7 @@ async def test_what_is_measured_of_a_gap_is_told_with_its_cost() -> None:
 
 
 @pytest.mark.parametrize(("duration", "cause"), [(5, "lasts for one election"), (40, "longer than any election")])
-async def test_a_gap_longer_than_an_election_is_not_put_down_to_one(duration: int, cause: str) -> None:
+async def test_gap_longer_than_an_election_is_not_blamed_on_one(duration: int, cause: str) -> None:
     run = await run_experiment(
         FakeWorld(loss=1.0), build_experiment(success_criteria=["throughput_min >= 10%"], duration=duration)
     )
@@ -378,7 +378,7 @@ async def test_a_gap_longer_than_an_election_is_not_put_down_to_one(duration: in
     assert len([a for a in run.advice if "complete outage" in a]) == 1
 
 
-async def test_a_blind_console_has_measured_nothing() -> None:
+async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:
     """An abort because a measure is missing is a failure of the run, and does not reject the hypothesis."""
 
     class Blind(FakeWorld):
@@ -403,7 +403,7 @@ async def test_a_run_that_was_refused_has_measured_no_blast_radius() -> None:
     assert "not checked: the method did not begin" in text
 
 
-async def test_what_was_affected_is_held_against_what_was_meant() -> None:
+async def test_affected_components_are_compared_with_the_intended() -> None:
     run = await run_experiment(FakeWorld(blame=("tikv1", "ycsb")))
     assert (
         "Verdict: intended tikv1; affected tikv1, ycsb: beyond the intended radius by 1 component(s)"
@@ -414,7 +414,7 @@ async def test_what_was_affected_is_held_against_what_was_meant() -> None:
     assert "affected tikv1: within the intended radius" in build_report(await run_experiment(FakeWorld()))
 
 
-async def test_controls_stand_about_everything() -> None:
+async def test_controls_wrap_every_level() -> None:
     world = FakeWorld()
     await run_experiment(world)
     assert world.controls == [
@@ -423,7 +423,7 @@ async def test_controls_stand_about_everything() -> None:
     ]  # fmt: skip
 
 
-async def test_a_control_ends_it_and_what_is_in_comes_out() -> None:
+async def test_control_interrupts_the_run_and_faults_are_reverted() -> None:
     class Controlled(FakeWorld):
         async def apply_controls(
             self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
@@ -440,7 +440,7 @@ async def test_a_control_ends_it_and_what_is_in_comes_out() -> None:
 
 
 @pytest.mark.parametrize("strategy", ["never", "deviated"])
-async def test_what_we_injected_comes_out_whatever_is_asked(strategy: str) -> None:
+async def test_injections_are_reverted_with_any_rollback_strategy(strategy: str) -> None:
     whole = yaml.safe_load(EXPERIMENT_TEXT)
     whole["runtime"] = {"rollbacks": {"strategy": strategy}}
     found = check_experiment(parse_document(yaml.safe_dump(whole).encode(), "x.yaml"))

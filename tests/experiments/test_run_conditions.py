@@ -27,7 +27,7 @@ class CatchingUp(FakeWorld):
 
 
 @pytest.mark.parametrize(("until", "target"), [(7, ""), (90, "3000")])
-async def test_a_catch_up_is_no_baseline(until: float, target: str) -> None:
+async def test_catch_up_does_not_count_as_baseline(until: float, target: str) -> None:
     run = await run_experiment(CatchingUp(until=until, target=target))
     assert run.status is Status.CONFIRMED
     assert measure_baseline(run.samples) == 3_000
@@ -40,7 +40,7 @@ class Growing(FakeWorld):
         return super().cluster()
 
 
-async def test_nothing_is_injected_while_the_rate_never_settles() -> None:
+async def test_unsettled_throughput_prevents_the_injection() -> None:
     world = Growing()
     run = await run_experiment(world)
     assert "throughput went from" in run.why
@@ -59,14 +59,14 @@ class Starved(FakeWorld):
 
 
 @pytest.mark.parametrize("loss", [0.1, 0.9])
-async def test_a_console_that_saw_badly_neither_confirms_nor_rejects(loss: float) -> None:
+async def test_poor_monitoring_neither_confirms_nor_rejects(loss: float) -> None:
     run = await run_experiment(Starved(seconds=15, loss=loss))
     assert run.status is Status.FAILED
     assert "the console itself saw badly" in run.why
     assert "2.5 s late" in run.why
 
 
-async def test_one_late_pulse_spoils_no_run() -> None:
+async def test_brief_console_starvation_does_not_fail_the_run() -> None:
     assert (await run_experiment(Starved(seconds=3))).status is Status.CONFIRMED
 
 
@@ -77,6 +77,6 @@ class WithoutPd(FakeWorld):
         return cluster if self.reverted_at is None else replace(cluster, probes={**cluster.probes, **lost})
 
 
-async def test_a_cluster_without_its_majority_has_not_come_back() -> None:
+async def test_cluster_without_its_majority_has_not_recovered() -> None:
     run = await run_experiment(WithoutPd())
     assert "only 0 of 3 PD members are well" in run.why

@@ -51,7 +51,7 @@ def has_run_files(folder: Path, run: str) -> bool:
 
 
 @pytest.mark.parametrize("name", EXPERIMENT_NAMES)
-async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_experiment_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Confirmed, with every mandatory gate, and no fault left."""
     relax_deadlines(monkeypatch.setattr)
     e = load_experiment(name)
@@ -86,7 +86,7 @@ async def test_it_runs_to_its_stated_result(name: str, tmp_path: Path, monkeypat
         await session.close("the test is over")
 
 
-async def test_two_targets_only_after_one_was_confirmed(tmp_path: Path) -> None:
+async def test_two_targets_need_a_confirmed_run_with_one(tmp_path: Path) -> None:
     """A wider experiment needs a confirmed smaller one: without it nothing is injected."""
     e = load_experiment("domain-n-2")
     session = await open_session(
@@ -103,7 +103,7 @@ async def test_two_targets_only_after_one_was_confirmed(tmp_path: Path) -> None:
         await session.close("the test is over")
 
 
-async def test_what_chaos_toolkit_does_not_take_is_refused_before_anything_is_done(tmp_path: Path) -> None:
+async def test_invalid_chaostoolkit_file_is_refused_before_any_action(tmp_path: Path) -> None:
     """A rollback's missing module is found before the fault is injected, not when it is to be reverted."""
     whole = dict(load_experiment("domain-n-1").raw)
     undo = {"type": "action", "name": "undo", "provider": {"type": "python", "module": "not_there", "func": "f"}}

@@ -10,7 +10,7 @@ from console.experiments.shrinking import shrink
 
 
 @pytest.mark.parametrize("seed", range(40))
-async def test_exactly_the_faults_stay_that_the_failure_needs(seed: int) -> None:
+async def test_shrinking_keeps_only_the_necessary_faults(seed: int) -> None:
     random = Random(seed)
     faults = list(range(random.randint(1, 7)))
     needed = set(random.sample(faults, random.randint(1, min(3, len(faults)))))

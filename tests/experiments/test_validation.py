@@ -56,7 +56,7 @@ def test_every_file_of_the_library_can_be_run(path: Path) -> None:
     assert found.raw["runtime"]["rollbacks"]["strategy"] == "always"
 
 
-def test_the_library_covers_what_is_asked_for() -> None:
+def test_library_covers_every_type_and_scope() -> None:
     """It has every type and scope; N-1, N-2, most critical, each tier, load and more."""
     found = [check_experiment(read_document(p)) for p in library.list_files()]
     assert len(found) >= 20
@@ -69,7 +69,7 @@ def test_the_library_covers_what_is_asked_for() -> None:
     assert wanted | {"tier-control-plane", "tier-storage", "tier-client"} <= names
 
 
-def test_who_runs_it_may_approve_it() -> None:
+def test_operator_can_approve_an_experiment() -> None:
     """The operator approves beside those named in the file; an empty name approves nothing."""
     document = parse_document(yaml.safe_dump(build_data(experiment_type="Data")).encode(), "x.yaml")
     assert not isinstance(check_experiment(add_approval(document, "")), Experiment)
@@ -139,7 +139,7 @@ def test_numbers_may_have_a_unit() -> None:
     assert (found.method[0].duration_s, found.method[0].params) == (60, {"delay": 200})
 
 
-def test_the_line_is_the_fields_own() -> None:
+def test_mistake_names_the_line_of_its_field() -> None:
     text = EXPERIMENT_TEXT.replace("duration: 40\n", "duration: 601\n")
     line = next(n for n, row in enumerate(text.splitlines(), 1) if row.strip() == "duration: 601")
     found = check_experiment(parse_document(text.encode(), "x.yaml"))
@@ -147,7 +147,7 @@ def test_the_line_is_the_fields_own() -> None:
     assert found[0].where == f"x.yaml:{line}"
 
 
-def test_json_is_as_good_as_yaml() -> None:
+def test_json_is_accepted_like_yaml() -> None:
     assert isinstance(check_experiment(parse_document(json.dumps(build_data()).encode(), "x.json")), Experiment)
 
 
@@ -161,7 +161,7 @@ def test_injections_are_checked_too(argument: str, value: Any, said: str) -> Non
     assert said in find_only_problem(whole).message
 
 
-def test_all_problems_at_once_in_the_order_of_the_file() -> None:
+def test_all_problems_are_reported_in_file_order() -> None:
     found = list_problems(build_data(duration=601, environment="production", rollback_plan=None))
     assert {p.field for p in found} == {"duration", "environment", "rollback_plan"}
     lines = [int(p.where.rpartition(":")[2]) for p in found]
@@ -171,12 +171,12 @@ def test_all_problems_at_once_in_the_order_of_the_file() -> None:
 @pytest.mark.parametrize(
     ("raw", "said"), [(b"\xff", "UTF-8"), (b"a: [", "neither YAML nor JSON"), (b"- 1", "mapping"), (b"", "mapping")]
 )
-def test_what_is_no_experiment(raw: bytes, said: str) -> None:
+def test_document_that_is_no_experiment_is_refused(raw: bytes, said: str) -> None:
     with pytest.raises(ReadingError, match=f"^x.yaml.*{said}"):
         parse_document(raw, "x.yaml")
 
 
-def test_a_file_that_is_far_too_large(tmp_path: Path) -> None:
+def test_oversized_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "big.yaml"
     path.write_bytes(b"#" * (EXPERIMENT_FILE.most_bytes + 1))
     with pytest.raises(ReadingError, match="more than 1 MB; too large for an experiment"):
@@ -192,7 +192,7 @@ ANY_VALUES = st.recursive(
 @pytest.mark.thorough
 @settings(max_examples=60)
 @given(st.sampled_from(sorted(set(CONSOLE_BLOCK) - {"name"})), ANY_VALUES)
-def test_nothing_in_our_block_breaks_the_check(field: str, value: Any) -> None:
+def test_no_extension_value_breaks_the_check(field: str, value: Any) -> None:
     """Whatever a field holds, the check ends without an exception."""
     whole = build_data()
     whole["extensions"][0][field] = value
@@ -200,7 +200,7 @@ def test_nothing_in_our_block_breaks_the_check(field: str, value: Any) -> None:
         check_experiment(parse_document(json.dumps(whole).encode(), "x.json"))
 
 
-def test_somebody_elses_file_is_taken_over() -> None:
+def test_foreign_file_is_imported() -> None:
     theirs = {
         "title": "Theirs",
         "description": "x",
@@ -240,13 +240,13 @@ def build_file(**changes: Any) -> dict[str, Any]:
         ({"runtime": {"hypothesis": {"fail_fast": 1}}}, "runtime/hypothesis/fail_fast", "neither true nor false"),
     ],
 )
-def test_a_strategy_that_is_none_is_named(changes: dict[str, Any], field: str, said: str) -> None:
+def test_unknown_strategy_is_named(changes: dict[str, Any], field: str, said: str) -> None:
     found = find_only_problem(build_file(**changes))
     assert (found.field, found.exit_code) == (field, 2)
     assert said in found.message
 
 
-def test_strategies_are_read_and_the_command_line_counts_for_more() -> None:
+def test_command_line_overrides_the_strategies_of_the_file() -> None:
     runtime = {"hypothesis": {"strategy": "continously", "frequency": 2, "fail_fast": True}, "rollbacks": None}
     raw = yaml.safe_dump(build_file(runtime=runtime)).encode()
     found = check_experiment(parse_document(raw, "x.yaml"))
@@ -260,7 +260,7 @@ def test_strategies_are_read_and_the_command_line_counts_for_more() -> None:
     assert (found.runtime.hypothesis, found.runtime.fail_fast, found.runtime.rollbacks) == ("skip", True, "never")
 
 
-def test_variables_are_filled_in_where_the_console_reads_for_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_variables_are_substituted_in_pauses_and_injections(monkeypatch: pytest.MonkeyPatch) -> None:
     """Variables work in pauses and in injections, and values of the command line win over the file's."""
     monkeypatch.setenv("REST", "3")
     whole = build_file(configuration={"settle": 2, "rest": {"type": "env", "key": "REST"}, "kind": "kill", "long": 30})
@@ -280,14 +280,14 @@ def test_variables_are_filled_in_where_the_console_reads_for_itself(monkeypatch:
 
 
 @pytest.mark.parametrize("changes", [{"runtime": None}, {"extensions": None}, {"rollbacks": None}, {"runtime": {}}])
-def test_null_stands_for_nothing_when_a_file_is_taken_over(changes: dict[str, Any]) -> None:
+def test_import_treats_null_as_absent(changes: dict[str, Any]) -> None:
     whole = yaml.safe_load(convert_experiment(parse_document(yaml.safe_dump(build_file(**changes)).encode(), "x.yaml")))
     assert whole["runtime"]["rollbacks"]["strategy"] == "always"
     assert whole["extensions"][0]["name"] == "chaos-console"
 
 
 @pytest.mark.parametrize(("name", "value"), [("runtime", "default"), ("extensions", 5), ("runtime", [])])
-def test_what_our_block_has_no_place_in_is_one_line(name: str, value: Any) -> None:
+def test_file_that_cannot_take_the_extension_is_a_one_line_error(name: str, value: Any) -> None:
     with pytest.raises(ReadingError, match=f"x.yaml:[0-9]+: {name}: expected a "):
         convert_experiment(parse_document(yaml.safe_dump(build_file(**{name: value})).encode(), "x.yaml"))
 

@@ -26,7 +26,7 @@ async def fill_disk(hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_no_room_for_the_journal(bed: Bed, hands: Hands) -> None:
+async def test_full_journal_prevents_injection_but_not_revert(bed: Bed, hands: Hands) -> None:
     """A fault that cannot be journalled is not injected; a present one is reverted, with a note about that."""
     hand = await hands(limit=2)
     picture = await bed.snapshot_service("tikv1")
@@ -63,7 +63,7 @@ async def test_a_stepped_clock_moves_no_expiry(
     assert result.outcome is Outcome.COMPLETE
 
 
-async def test_a_damaged_database_is_set_aside_and_said(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_damaged_database_is_set_aside_and_reported(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The console starts a new database, keeps the old one, reports it, and waits for the operator to arm it."""
     home = tmp_path / "state"
     home.mkdir()
@@ -77,7 +77,7 @@ async def test_a_damaged_database_is_set_aside_and_said(bed: Bed, sessions: Sess
 
 
 @pytest.mark.thorough
-async def test_another_boot_of_the_machine(bed: Bed, hands: Hands) -> None:
+async def test_reboot_makes_all_injections_due(bed: Bed, hands: Hands) -> None:
     """After a restart of the machine no process owns the earlier injections: all of them are due."""
     one = await hands()
     injection = await one.inject_or_fail("pause", "tikv1", 300)

@@ -3,7 +3,7 @@
 from console.faults.load_generator import Summary, calculate_baseline_rate, calculate_rate
 
 
-def test_the_rate_is_that_of_the_time_asked_for() -> None:
+def test_rate_covers_the_requested_period() -> None:
     summaries = [Summary(10.0, 1000), Summary(20.0, 2000), Summary(30.0, 2000), Summary(40.0, 2900)]
     assert calculate_rate(summaries[:2]) == 100
     assert calculate_rate(summaries, 20) == 45

@@ -19,7 +19,7 @@ from .shell import Shell
 
 
 @pytest.mark.thorough
-async def test_injected_and_left_to_the_watchdog(bed: Bed, shell: Shell) -> None:
+async def test_watchdog_reverts_the_fault_of_an_inject_command(bed: Bed, shell: Shell) -> None:
     """`inject` ends at once; later the watchdog reverts the fault without any console."""
     picture = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "20", "--json")
@@ -71,7 +71,7 @@ async def test_a_watch_beside_an_open_console_reverts_its_fault_and_leaves_no_re
 
 
 @pytest.mark.thorough
-async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: Shell) -> None:
+async def test_interrupted_watch_reports_its_revert(bed: Bed, shell: Shell) -> None:
     """ctrl+c reverts the fault, and the command reports that before it ends."""
     watching = await shell.start("-m", "console", "inject", "pause", "tikv1", "--watch", *shell.cluster_options)
 
@@ -87,7 +87,7 @@ async def test_who_interrupts_a_watch_is_told_what_came_of_it(bed: Bed, shell: S
 
 
 @pytest.mark.thorough
-async def test_nobody_puts_back_what_another_has_injected(bed: Bed, shell: Shell) -> None:
+async def test_dry_run_and_refusal_revert_no_foreign_fault(bed: Bed, shell: Shell) -> None:
     """A dry run changes nothing, and a refused command leaves the other's fault in place."""
     theirs = await shell.run("inject", "pause", "tikv0", *shell.cluster_options, "--duration", "300", "--json")
     assert theirs.code == 0, theirs.err
@@ -104,7 +104,7 @@ async def test_nobody_puts_back_what_another_has_injected(bed: Bed, shell: Shell
 
 
 @pytest.mark.thorough
-async def test_revert_and_arm(bed: Bed, shell: Shell) -> None:
+async def test_revert_disarms_and_arm_allows_injection_again(bed: Bed, shell: Shell) -> None:
     """`revert` reverts and disarms, `arm` with a reason allows `inject` again, and each has its exit code."""
     picture = await bed.snapshot_service("pd1")
     done = await shell.run("inject", "stop", "pd1", *shell.cluster_options, "--param", "grace=5", "--json")
@@ -130,7 +130,7 @@ async def test_revert_and_arm(bed: Bed, shell: Shell) -> None:
 
 
 @pytest.mark.thorough
-async def test_looking(bed: Bed, shell: Shell) -> None:
+async def test_faults_and_status_describe_a_healthy_cluster(bed: Bed, shell: Shell) -> None:
     """`faults` and `status` describe a healthy cluster."""
     faults = await shell.run("faults", *shell.cluster_options, "--json")
     assert faults.code == 0, faults.err
@@ -150,7 +150,7 @@ async def test_looking(bed: Bed, shell: Shell) -> None:
 
 
 @pytest.mark.thorough
-async def test_usage_and_absence(bed: Bed, shell: Shell) -> None:
+async def test_usage_refusal_and_absence_have_their_exit_codes(bed: Bed, shell: Shell) -> None:
     """One clear line and the right code: 2 for a usage error, 3 for a refusal, 5 for a missing engine or project."""
     asked = [
         (2, "UNKNOWN_KIND", ["inject", "meltdown", "tikv1", *shell.cluster_options]),
@@ -172,7 +172,7 @@ async def test_usage_and_absence(bed: Bed, shell: Shell) -> None:
 
 
 @pytest.mark.thorough
-async def test_what_cannot_be_reverted(bed: Bed, shell: Shell) -> None:
+async def test_failed_revert_exits_with_4_and_stays_listed(bed: Bed, shell: Shell) -> None:
     """If somebody removed a network meanwhile, the exit code is 4 and the injection stays on the list."""
     second = await bed.add_network()
     await bed.run_docker("network", "connect", second, bed.name("tikv1"))

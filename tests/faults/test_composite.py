@@ -14,7 +14,7 @@ from .journal_file import map_states
 
 
 @pytest.mark.thorough
-async def test_a_rolling_restart_takes_one_after_the_other(bed: Bed, hands: Hands) -> None:
+async def test_rolling_restart_takes_one_store_at_a_time(bed: Bed, hands: Hands) -> None:
     """All stores have new start times, in order, and never was more than one of them down."""
     hand = await hands()
     services = ("tikv0", "tikv1", "tikv2")
@@ -37,7 +37,7 @@ async def test_a_rolling_restart_takes_one_after_the_other(bed: Bed, hands: Hand
 
 
 @pytest.mark.thorough
-async def test_a_rolling_restart_leaves_the_rest_alone_while_the_clients_suffer(
+async def test_rolling_restart_stops_while_the_clients_stall(
     bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The clients do nothing after the first restart: no other store is touched, and the result says so."""
@@ -91,7 +91,7 @@ async def test_a_rolling_restart_starts_a_client_again_that_does_not_reconnect(
 
 
 @pytest.mark.thorough
-async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
+async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Hands) -> None:
     """A majority must be asked for, allowed and within the limit; all of it is reverted."""
     narrow, wide = await hands(), await hands(limit=2)
 
@@ -118,7 +118,7 @@ async def test_quorum_loss_needs_leave_and_room(bed: Bed, hands: Hands) -> None:
 
 
 @pytest.mark.thorough
-async def test_the_game_master_keeps_it_secret_until_it_is_over(bed: Bed, sessions: Sessions) -> None:
+async def test_game_master_hides_the_fault_until_its_revert(bed: Bed, sessions: Sessions) -> None:
     """No view, event or answer names the fault while it is active; the revert reveals it."""
     session = await sessions(seed=7)
     assert await session.wait_until(

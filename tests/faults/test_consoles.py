@@ -33,7 +33,7 @@ async def inject_or_fail(session: Session, kind: str, target: str, seconds: floa
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("partition", "tikv2")])
-async def test_expiry_by_itself(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
+async def test_fault_expires_by_itself(bed: Bed, sessions: Sessions, kind: str, target: str) -> None:
     """At the end of its duration the fault is reverted without an operator."""
     session = await sessions()
     await wait_until_observed(session)
@@ -66,7 +66,7 @@ REASONS: list[tuple[str, dict[str, Any], Callable[[Session], Awaitable[object]]]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("reason", "options", "end"), REASONS, ids=[r[0] for r in REASONS])
-async def test_the_journal_knows_what_ended_a_fault(
+async def test_journal_records_the_revert_reason(
     bed: Bed, sessions: Sessions, reason: str, options: dict[str, Any], end: Callable[[Session], Awaitable[object]]
 ) -> None:
     session = await sessions()
@@ -85,7 +85,7 @@ async def test_the_journal_knows_what_ended_a_fault(
 
 
 @pytest.mark.thorough
-async def test_a_second_console_may_look(bed: Bed, sessions: Sessions) -> None:
+async def test_second_console_is_read_only(bed: Bed, sessions: Sessions) -> None:
     """One console per lab may inject; the next is read-only, names the first, and may take over later."""
     first = await sessions()
     second = await sessions(record=False)
@@ -113,7 +113,7 @@ async def test_a_second_console_may_look(bed: Bed, sessions: Sessions) -> None:
 
 
 @pytest.mark.thorough
-async def test_what_is_injected_outlives_a_console_only_where_that_is_asked_for(bed: Bed, sessions: Sessions) -> None:
+async def test_fault_outlives_a_console_only_if_detached(bed: Bed, sessions: Sessions) -> None:
     """After `:detach` the next console finds the fault and can revert it; its own duration ends it."""
     first = await sessions()
     await wait_until_observed(first)
@@ -130,7 +130,7 @@ async def test_what_is_injected_outlives_a_console_only_where_that_is_asked_for(
 
 
 @pytest.mark.thorough
-async def test_who_is_refused_is_told_whom_to_ask(bed: Bed, sessions: Sessions, shell: Shell) -> None:
+async def test_refusal_names_the_owner_of_the_lab(bed: Bed, sessions: Sessions, shell: Shell) -> None:
     """One line names the process that has the lab, its owner, and what to do."""
     await sessions(record=False)
     refused = await shell.run("experiment", "rehearse", "tier-client", *shell.cluster_options)
@@ -142,7 +142,7 @@ async def test_who_is_refused_is_told_whom_to_ask(bed: Bed, sessions: Sessions, 
 
 
 @pytest.mark.thorough
-async def test_closing_reverts(bed: Bed, sessions: Sessions) -> None:
+async def test_closing_the_session_reverts_its_faults(bed: Bed, sessions: Sessions) -> None:
     """Quitting reverts the faults, and its report agrees with docker."""
     session = await sessions()
     await wait_until_observed(session)
@@ -156,7 +156,7 @@ async def test_closing_reverts(bed: Bed, sessions: Sessions) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seconds", [0.1, 0.25, 0.4, 0.7])
-async def test_leaving_at_once_leaves_nothing(bed: Bed, sessions: Sessions, seconds: float) -> None:
+async def test_immediate_close_leaves_no_helper(bed: Bed, sessions: Sessions, seconds: float) -> None:
     """The session is closed while its helper containers still test the engine's abilities: they are removed."""
     session = await sessions(record=False)
     await asyncio.sleep(seconds)

@@ -29,7 +29,9 @@ class LogLines(logging.Handler):
 
 
 @pytest.mark.thorough
-async def test_from_the_intent_to_the_engine_and_back(sessions: Sessions, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_correlation_id_links_intent_injection_and_revert(
+    sessions: Sessions, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("SSH_CONNECTION", "10.0.0.7 50000 10.0.0.1 22")
     read_login.cache_clear()
     log, root = LogLines(), logging.getLogger("console")

@@ -74,7 +74,7 @@ async def snapshot_cluster(bed: Bed, kind: str) -> tuple[Any, ...]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", draw_crashes(6), ids=name_case)
-async def test_the_next_start_reverts_it(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
+async def test_next_start_reverts_the_fault(bed: Bed, sessions: Sessions, tmp_path: Path, case: Case) -> None:
     """The console is killed at one step without a watchdog; then another is started."""
     shell = Shell(bed, tmp_path / "state")
     was = await snapshot_cluster(bed, case[0])
@@ -86,7 +86,7 @@ async def test_the_next_start_reverts_it(bed: Bed, sessions: Sessions, tmp_path:
 
 
 @parametrize_first_quick("case", draw_crashes(2, watched=True), ids=name_case)
-async def test_the_watchdog_reverts_it(bed: Bed, shell: Shell, case: Case) -> None:
+async def test_watchdog_reverts_the_fault(bed: Bed, shell: Shell, case: Case) -> None:
     """The console is killed at one step, and no other is started."""
     was = await snapshot_cluster(bed, case[0])
     await crash_console(bed, shell, case, watched=True)

@@ -37,7 +37,9 @@ def read_settings(world: World) -> tuple[str, set[object]]:
         (4, "pd1", 40, "down_time is for a store, and is 0 or at least 40 s"),
     ],
 )
-def test_it_is_refused_before_anything_changes(stores: int, target: str, seconds: int, reason: str) -> None:
+def test_unsupported_down_time_is_refused_before_any_change(
+    stores: int, target: str, seconds: int, reason: str
+) -> None:
     async def play() -> None:
         async with open_virtual_session(1, cluster=ClusterSpec(stores=stores)) as session:
             await session.wait_until(lambda: session.now() > 3, 10)

@@ -59,7 +59,9 @@ async def behind(bed: Bed, tmp_path: Path) -> AsyncIterator[ActorBehindRelay]:
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1"),
                                               ("loss", "tikv1"), ("cpu", "tikv2")])  # fmt: skip
-async def test_tried_again_until_it_answers(bed: Bed, behind: ActorBehindRelay, kind: str, target: str) -> None:
+async def test_failed_revert_is_retried_until_the_engine_answers(
+    bed: Bed, behind: ActorBehindRelay, kind: str, target: str
+) -> None:
     """The revert reports FAILED, the injection stays in the journal, and the next revert succeeds."""
     if kind in bed.cannot:
         pytest.skip(bed.cannot[kind])
@@ -79,7 +81,7 @@ async def test_tried_again_until_it_answers(bed: Bed, behind: ActorBehindRelay, 
 
 
 @pytest.mark.thorough
-async def test_back_within_the_revert(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_revert_succeeds_if_the_engine_returns_in_time(bed: Bed, behind: ActorBehindRelay) -> None:
     """If the engine returns soon enough, one revert suffices."""
     was = await bed.snapshot_service("tikv1")
     await behind.hand.inject_or_fail("pause", "tikv1")
@@ -118,7 +120,7 @@ async def test_the_watchdog_does_not_give_up(bed: Bed, behind: ActorBehindRelay)
 
 
 @pytest.mark.thorough
-async def test_nothing_is_injected_without_an_engine(bed: Bed, behind: ActorBehindRelay) -> None:
+async def test_injection_is_refused_without_an_engine(bed: Bed, behind: ActorBehindRelay) -> None:
     """The injection is refused in one sentence, and nothing is written to the journal."""
     await behind.hand.actor.list_availability()
     await behind.door.shut()
@@ -129,7 +131,7 @@ async def test_nothing_is_injected_without_an_engine(bed: Bed, behind: ActorBehi
 
 
 @pytest.mark.thorough
-async def test_a_session_lives_through_it(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
+async def test_session_survives_an_engine_outage(bed: Bed, sessions: Sessions, tmp_path: Path) -> None:
     """The screen says that the engine is away, and recovers with it."""
     door = Doorway(bed.docker_host, tmp_path)
     await door.open()

@@ -35,7 +35,7 @@ async def observe_before(bed: Bed, kind: str, target: str) -> InjectedFault:
 
 
 @parametrize_first_quick(("kind", "target"), CASES)
-async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> None:
+async def test_fault_takes_effect_and_is_reverted(bed: Bed, hand: Hand, kind: str, target: str) -> None:
     """Docker, HTTP requests and iptables-save show the effect; after the revert all is as it was."""
     target = (await bed.read_pd_state())["leader"] if kind == "leader-transfer" else target
     able = await hand.actor.check_availability(kind, hand.actor.lab.hosts[-1:])  # the targets run on the last host
@@ -69,7 +69,7 @@ async def test_there_and_back(bed: Bed, hand: Hand, kind: str, target: str) -> N
     assert not hand.actor.live
 
 
-def test_every_kind_is_looked_at() -> None:
+def test_every_kind_has_an_effect_check() -> None:
     """Every kind has a check of its effect from outside."""
     assert set(EFFECT_CHECKS) == set(KINDS)
 
@@ -98,7 +98,7 @@ async def test_a_stop_takes_its_grace_only_when_it_must(bed: Bed, hand: Hand) ->
 
 
 @pytest.mark.thorough
-async def test_by_role(bed: Bed, hand: Hand) -> None:
+async def test_role_selects_its_container_at_injection(bed: Bed, hand: Hand) -> None:
     """A role selects one container at the injection; who has the role later does not matter."""
     injection = await hand.inject_or_fail("pause", "random")
     (target,) = injection.targets

@@ -45,17 +45,17 @@ def test_a_default_without_an_effect_comes_with_a_value_that_has_one(kind: str, 
         ("disk-full", replace(IDLE, capacity_bytes=4 * GIB)),
     ],
 )
-def test_where_no_value_has_an_effect_none_is_offered(kind: str, use: TargetUse) -> None:
+def test_no_value_is_offered_if_none_has_an_effect(kind: str, use: TargetUse) -> None:
     effect = predict_effect(FAULTS[kind], list_defaults(kind), use)
     assert "no value is expected to have an effect" in effect.text
     assert (effect.is_felt, effect.offer) == (False, {})
 
 
-def test_a_store_without_leaders_is_hardly_felt() -> None:
+def test_store_without_leaders_has_little_effect() -> None:
     effect = predict_effect(FAULTS["latency"], list_defaults("latency"), replace(IDLE, leads_nothing=True))
     assert (effect.text, effect.is_felt) == ("tikv1 leads no region, so clients will hardly feel this", False)
 
 
 @pytest.mark.parametrize("kind", FAULTS)
-def test_nothing_is_promised_of_what_is_not_known(kind: str) -> None:
+def test_unknown_target_use_predicts_no_effect(kind: str) -> None:
     assert predict_effect(FAULTS[kind], list_defaults(kind), TargetUse("tikv1")).text == ""

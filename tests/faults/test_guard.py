@@ -142,7 +142,7 @@ def test_every_rule_refuses_by_its_code_and_in_one_sentence(wanted: str) -> None
     assert "\n" not in refusal.reason
 
 
-def test_the_order_is_fixed() -> None:
+def test_guard_rules_apply_in_a_fixed_order() -> None:
     everything = change_container(
         build_situation(
             read_only="x", disarmed="y", duration_s=9999, live=(build_live_injection("tikv1", InjectionState.FAILED),),
@@ -188,7 +188,7 @@ def test_monitoring_that_went_quiet_is_stale() -> None:
         {"stores": {"tikv0": Store("tikv0", pd=PdStore(1, "tikv0:1", "Disconnected", None, None, None, None))}},
     ],
 )
-def test_whoever_made_a_store_unwell_it_counts_against_the_majority(unwell: dict[str, object]) -> None:
+def test_unhealthy_store_counts_against_the_majority_whatever_the_cause(unwell: dict[str, object]) -> None:
     base = build_situation()
     cluster = replace(base.cluster, **unwell)
     assert find_refusal_code(replace(base, cluster=cluster)) == "QUORUM"
@@ -206,14 +206,14 @@ def test_a_majority_may_be_taken_only_when_it_is_asked_for_and_the_limit_allows_
     assert find_refusal(replace(two, allow_quorum_loss=True, limit=2)) is None
 
 
-def test_the_preview_says_what_stays() -> None:
+def test_preview_counts_the_remaining_stores() -> None:
     assert describe_quorum_effect(build_situation()) == "2 of 3 stores stay; the majority holds"
     assert "PD would lose its majority" in describe_quorum_effect(build_situation("kill", ("pd0", "pd1"), limit=5))
     assert describe_quorum_effect(build_situation("client-paused", ("ycsb",))) == "no majority is touched"
 
 
 @pytest.mark.parametrize("how", [{"running": False, "state": "exited"}, {"paused": True, "state": "paused"}])
-def test_the_preview_counts_who_is_gone_already_once(how: dict[str, object]) -> None:
+def test_preview_counts_a_lost_store_once(how: dict[str, object]) -> None:
     assert (
         describe_quorum_effect(change_container(build_situation("stop"), "tikv1", **how))
         == "2 of 3 stores stay; the majority holds"
@@ -221,7 +221,7 @@ def test_the_preview_counts_who_is_gone_already_once(how: dict[str, object]) -> 
     assert "tikv0 is lost already" in describe_quorum_effect(change_container(build_situation("stop"), "tikv0", **how))
 
 
-def test_the_preview_tells_of_a_majority_that_may_be_taken() -> None:
+def test_preview_warns_of_an_allowed_quorum_loss() -> None:
     both = build_situation("kill", ("tikv0", "tikv1"), limit=2, allow_quorum_loss=True)
     assert "any region would lose its majority" in describe_quorum_effect(both)
 
@@ -254,7 +254,7 @@ def test_no_sequence_of_requests_gets_past_a_limit(requests: list[tuple[str, set
         assert sum(n.startswith("pd") for n in down) <= 1
 
 
-def test_a_region_counts_by_its_own_replicas_and_not_by_stores_that_are_well() -> None:
+def test_region_majority_counts_its_own_replicas() -> None:
     """Every store is Up, but the two replicas that region 7 still has are on two of them."""
     thin = ReplicaShortage({7: frozenset(("tikv1", "tikv2"))})
     refused = find_refusal(build_situation("kill", ("tikv1",), shortage=thin))
@@ -266,7 +266,7 @@ def test_a_region_counts_by_its_own_replicas_and_not_by_stores_that_are_well() -
     assert find_refusal(build_situation("cpu", ("tikv1",), shortage=thin)) is None, "it takes nobody away"
 
 
-def test_what_pd_did_not_say_counts_as_short_of_a_replica() -> None:
+def test_unread_regions_count_as_short_of_a_replica() -> None:
     shortage = ReplicaShortage(unread="1,000,000 regions lack a replica")
     refused = find_refusal(build_situation("kill", ("tikv1",), shortage=shortage))
     assert refused is not None
@@ -275,7 +275,7 @@ def test_what_pd_did_not_say_counts_as_short_of_a_replica() -> None:
     assert find_refusal(build_situation("kill", ("tikv1",), shortage=shortage, allow_quorum_loss=True)) is None
 
 
-def test_only_those_whom_pd_lists_are_targets_and_vote() -> None:
+def test_only_listed_pd_members_are_targets_and_vote() -> None:
     """pd1 and pd2 have PD's port, and pd0 is the only member."""
     containers = {name: Instance(name, name, guess_role(name), "running") for name in SERVICE_NAMES}
     sources = build_situation().cluster.sources
@@ -300,7 +300,9 @@ ONLY_FIRST_TWO = VoterRule(2, excluded=frozenset(("tikv2", "tikv3", "tikv4")))
         (Placement.from_count(3, doubt="PD's placement rules cannot be read"), 1, "cannot be read"),
     ],
 )
-def test_the_majority_is_that_of_the_ruled_voters(placement: Placement, targets: int, reason: str | None) -> None:
+def test_majority_follows_the_voters_of_the_placement_rules(
+    placement: Placement, targets: int, reason: str | None
+) -> None:
     situation = replace(
         build_situation(), instances=FIVE_STORES, targets=FIVE_STORES[:targets], limit=5, placement=placement
     )

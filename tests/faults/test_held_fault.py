@@ -45,7 +45,7 @@ async def test_the_revert_needs_no_new_container(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
-async def test_the_helper_ended_the_fault_itself(
+async def test_revert_trusts_the_log_of_an_expired_helper(
     bed: Bed, hand: Hand, kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its time was up while no console ran: the revert believes its log."""
@@ -66,7 +66,7 @@ async def test_the_helper_ended_the_fault_itself(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-slow", "one-way"])
-async def test_somebody_killed_the_helper(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_new_helper_reverts_the_fault_of_a_killed_one(bed: Bed, hand: Hand, kind: str) -> None:
     """Its fault stays in force, and a new helper reverts it."""
     was = await bed.snapshot_service("tikv1")
     injection = await inject_if_possible(bed, hand, kind)

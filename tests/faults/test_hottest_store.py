@@ -14,7 +14,7 @@ from .fixtures import Hand
 
 
 @pytest.mark.thorough
-async def test_it_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand: Hand) -> None:
+async def test_hottest_store_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand: Hand) -> None:
     hottest = await lab.pd_queries.find_hottest_store()
     assert hottest in STORES
     done = await hand.inject_or_fail("pause", "hottest-store")
@@ -22,7 +22,7 @@ async def test_it_is_found_and_can_be_a_target(bed: SimBed, lab: DockerLab, hand
     assert (await bed.inspect(hottest))["State"]["Paused"]
 
 
-async def test_before_there_are_requests_nobody_guesses(lab: DockerLab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_store_is_hottest_before_any_request(lab: DockerLab, monkeypatch: pytest.MonkeyPatch) -> None:
     async def answer_with_panic(*_: object, **__: object) -> PdResponse:
         return PdResponse("pd0", 500, None, "runtime error: invalid memory address")
 
@@ -41,5 +41,5 @@ async def test_before_there_are_requests_nobody_guesses(lab: DockerLab, monkeypa
         (None, {}),
     ],
 )
-def test_requests_before_bytes(answer: object, flow: dict[int, float]) -> None:
+def test_flow_prefers_requests_to_bytes(answer: object, flow: dict[int, float]) -> None:
     assert reduce_flow(answer) == flow

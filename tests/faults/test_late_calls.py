@@ -52,7 +52,7 @@ async def kill_during_call(shell: Shell, door: Doorway) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("by", ["revert", "console"])
-async def test_it_lands_after_all_was_verified(
+async def test_call_that_lands_after_verification_is_reverted(
     bed: Bed, shell: Shell, door: Doorway, sessions: Sessions, by: str
 ) -> None:
     """Without console and watchdog, neither `revert` nor the next console says that no fault is active, and each leaves
@@ -79,7 +79,7 @@ async def test_it_lands_after_all_was_verified(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "request_"), [("pause", "/pause"), ("cpu", "/update")])
-async def test_an_engine_that_answers_too_late(
+async def test_late_engine_call_is_reverted(
     bed: Bed, door: Doorway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str, request_: str
 ) -> None:
     """The console gave up waiting and reverted the fault; then the call arrives."""
@@ -109,9 +109,7 @@ async def test_an_engine_that_answers_too_late(
 
 
 @pytest.mark.thorough
-async def test_a_helper_that_is_made_when_nobody_waits_for_it_any_more(
-    bed: Bed, door: Doorway, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_helper_created_too_late_is_removed(bed: Bed, door: Doorway, monkeypatch: pytest.MonkeyPatch) -> None:
     """The helper never runs, and is removed."""
     monkeypatch.setattr(orphans, "HELPER_GRACE_S", 0.0)
     engine = Engine(find_endpoint(door.url), deadline_s=0.5)
@@ -127,7 +125,7 @@ async def test_a_helper_that_is_made_when_nobody_waits_for_it_any_more(
 
 
 @pytest.mark.thorough
-async def test_it_is_over_when_no_call_can_land_any_more(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_injection_closes_when_no_call_can_land(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(revert_scheduler, "RETRY_DELAY_S", 0.1)
     done = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.revert_injections([done.id])

@@ -41,7 +41,7 @@ UNMARKED_KINDS = [
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "reported"), UNMARKED_KINDS)
-async def test_what_bears_no_mark_is_seen(
+async def test_drift_without_a_mark_is_found(
     bed: Bed, lab: DockerLab, hand: Hand, kind: str, target: str, reported: str
 ) -> None:
     assert await find_drift(lab) == []
@@ -51,7 +51,7 @@ async def test_what_bears_no_mark_is_seen(
 
 
 @pytest.mark.thorough
-async def test_a_damaged_journal_is_said_until_a_human_has_looked(bed: Bed, shell: Shell) -> None:
+async def test_damaged_journal_is_reported_until_acknowledged(bed: Bed, shell: Shell) -> None:
     """Every command that reads the journal reports the damage and what is unusual; `arm` acknowledges it."""
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--json")
     assert done.code == 0, done.err
@@ -100,7 +100,7 @@ async def test_a_revert_sweeps_too(bed: Bed, lab: DockerLab, shell: Shell) -> No
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", [InjectionEvent.NOT_RECOVERED, InjectionEvent.REVERT_FAILED])
-async def test_what_was_removed_is_not_stuck(bed: Bed, hand: Hand, event: InjectionEvent) -> None:
+async def test_removed_container_does_not_block_injections(bed: Bed, hand: Hand, event: InjectionEvent) -> None:
     """If somebody removed the container, its failed revert no longer blocks other injections."""
     done = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.journal.move(done, event, "it did not come back")
@@ -136,7 +136,7 @@ async def test_down_leaves_nothing_partial(
 
 
 @pytest.mark.thorough
-async def test_what_pd_keeps_outlives_its_container(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_pd_eviction_outlives_its_container(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """An eviction ends only if the container is removed with its volumes."""
     db = await Database.open_in(get_state_dir())
     await remember_lab(db, lab.id, bed.docker_host, bed.project)
@@ -149,7 +149,7 @@ async def test_what_pd_keeps_outlives_its_container(bed: Bed, lab: DockerLab, ha
 
 
 @pytest.mark.thorough
-async def test_not_back_while_a_call_may_land(
+async def test_injection_is_not_reverted_while_a_call_may_land(
     hand: Hand, lab: DockerLab, bed: Bed, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The injection does not count as reverted and watched, but is tried again."""

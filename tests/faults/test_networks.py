@@ -12,7 +12,7 @@ from .journal_file import map_states
 
 
 @pytest.mark.thorough
-async def test_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
+async def test_revert_restores_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
     """The container leaves both networks and returns to both, with its aliases and its fixed address."""
     second = await bed.add_network()
     await bed.run_docker("network", "connect", "--ip", bed.fixed_address, "--alias", "other", second, bed.name("tikv1"))
@@ -27,7 +27,7 @@ async def test_two_networks_and_a_fixed_address(bed: Bed, hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_network_that_is_gone(bed: Bed, hand: Hand) -> None:
+async def test_revert_fails_and_names_a_removed_network(bed: Bed, hand: Hand) -> None:
     """The revert is FAILED and names the removed network; the other networks are joined again."""
     second = await bed.add_network()
     picture = await bed.snapshot_service("tikv1")

@@ -37,7 +37,7 @@ async def list_marks(bed: Bed, lab: DockerLab) -> list[str]:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), HELPER_CASES)
-async def test_with_no_journal_at_all(
+async def test_orphans_are_found_without_a_journal(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch, kind: str, target: str
 ) -> None:
     """The helper was killed before it could clean up, and the database is lost: its traces are found by their mark."""
@@ -57,7 +57,7 @@ async def test_with_no_journal_at_all(
 
 
 @pytest.mark.thorough
-async def test_what_is_live_is_left_alone(
+async def test_sweep_leaves_live_injections_alone(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Known injections keep their helpers and rules, and so does the lab of another project."""
@@ -75,7 +75,7 @@ async def test_what_is_live_is_left_alone(
 
 
 @pytest.mark.thorough
-async def test_a_console_looks_when_it_starts(
+async def test_console_sweeps_at_its_start(
     bed: Bed, shell: Shell, hand: Hand, sessions: Sessions, tmp_path: Path
 ) -> None:
     """The next console has its own state directory and finds a fault that only the dead one's journal has."""
@@ -100,7 +100,7 @@ async def is_restored(bed: Bed, was: object) -> bool:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["one-way", "bandwidth"])
-async def test_what_another_data_folder_answers_for_is_left_alone(
+async def test_sweep_leaves_faults_of_another_data_folder_alone(
     bed: Bed, lab: DockerLab, hand: Hand, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """Two people with two data folders share an engine: neither ends the other's fault before its time is over."""
@@ -118,7 +118,7 @@ async def test_what_another_data_folder_answers_for_is_left_alone(
     await other.engine.close()
 
 
-async def test_who_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_owner_is_known_by_its_folder_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The owner is known by the lock of its folder, which ends with the last process that has its database open."""
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     db = await Database.open(theirs / "console.db")
@@ -136,9 +136,7 @@ async def test_who_answers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.thorough
-async def test_where_nothing_can_be_looked_for_is_said(
-    bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_failed_search_is_reported(bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
     """A failed search is not reported as an empty one."""
     await skip_if_unavailable(hand, "one-way")
 
@@ -151,7 +149,7 @@ async def test_where_nothing_can_be_looked_for_is_said(
     assert all("did not end in time" in failed for _, failed in found)
 
 
-def test_what_kept_us_from_looking_is_said_once_for_all_places() -> None:
+def test_search_failure_is_reported_once_for_all_targets() -> None:
     helper = Orphan("helper", "c1", "chaos-console-hold-9f", "9f")
     blind = [Orphan("unseen", f"c{n}", f"pd{n}", unchecked_reason="no such program") for n in range(3)]
     assert describe_sweep([(helper, ""), *((o, o.unchecked_reason) for o in blind)]) == [

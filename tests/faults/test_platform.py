@@ -46,7 +46,9 @@ async def session(installed: None, tmp_path: Path) -> AsyncIterator[Session]:
 
 
 @pytest.mark.parametrize(("kind", "commands"), [("kill", ("pencil write tikv1",)), ("pause", ())])
-async def test_it_is_observed_broken_diagnosed_and_reverted(session: Session, kind: str, commands: tuple[str]) -> None:
+async def test_plugin_platform_is_observed_injected_diagnosed_and_reverted(
+    session: Session, kind: str, commands: tuple[str]
+) -> None:
     done = await session.operations.inject(InjectionRequest(kind, "tikv1", allow_quorum_loss=True))  # it has no PD
     assert not isinstance(done, Refusal), done
     assert await session.wait_until(
@@ -62,13 +64,13 @@ async def test_it_is_observed_broken_diagnosed_and_reverted(session: Session, ki
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", DEADLINE_S)
 
 
-async def test_a_fault_that_it_lacks_is_refused(session: Session) -> None:
+async def test_unsupported_fault_is_refused(session: Session) -> None:
     refused = await session.operations.inject(InjectionRequest("latency", "tikv1"))
     assert isinstance(refused, Refusal)
     assert refused.code == "UNAVAILABLE"
 
 
-def test_doctor_checks_it(installed: None) -> None:
+def test_doctor_checks_the_platform(installed: None) -> None:
     checks = json.loads(CliRunner().invoke(doctor, ["--address", ADDRESS, "--json"]).output)
     assert {"check": "paper", "ok": True, "said": f"3 components at {ADDRESS}", "remedy": None} in checks
 

@@ -68,7 +68,7 @@ async def test_a_refusal_touches_nothing(
 
 
 @pytest.mark.thorough
-async def test_what_is_down_already(bed: Bed, hand: Hand) -> None:
+async def test_stopped_or_paused_target_is_refused(bed: Bed, hand: Hand) -> None:
     """No fault is injected into a target that is down or paused, whoever did that."""
     await bed.run_docker("pause", bed.name("tikv1"))
     assert (await hand.inject("kill", "tikv1")).code == "NOT_RUNNING"
@@ -78,7 +78,7 @@ async def test_what_is_down_already(bed: Bed, hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_conflict_and_blast_radius(bed: Bed, hands: Hands) -> None:
+async def test_conflict_and_blast_radius_are_refused(bed: Bed, hands: Hands) -> None:
     """A target has at most one fault, and only one target has one unless more are allowed."""
     one = await hands()
     await one.inject_or_fail("pause", "tikv1")
@@ -89,7 +89,7 @@ async def test_conflict_and_blast_radius(bed: Bed, hands: Hands) -> None:
     await wide.inject_or_fail("pause", "pd1")
 
 
-async def test_the_majority(bed: Bed, hand: Hand) -> None:
+async def test_loss_of_the_majority_is_refused(bed: Bed, hand: Hand) -> None:
     """With one member down, the next would take the majority, whoever stopped the first."""
     await bed.run_docker("kill", bed.name("pd0"))
     for kind in ("kill", "pause", "stop", "partition", "restart"):
@@ -114,7 +114,7 @@ async def test_injection_waits_for_fresh_monitoring(hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_stale_monitoring(bed: Bed, hand: Hand) -> None:
+async def test_stale_monitoring_refuses_injection(bed: Bed, hand: Hand) -> None:
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
     old = SourceHealth("docker", True, now - 60, now - 60, now - 60)
@@ -126,7 +126,7 @@ async def test_stale_monitoring(bed: Bed, hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_labels(bed: Bed, hand: Hand) -> None:
+async def test_missing_or_production_label_refuses_injection(bed: Bed, hand: Hand) -> None:
     """A container without the label is not injected upon, nor is any beside one of production."""
     await bed.add_guest("tikv7", {})
     began = await bed.read_time()
@@ -139,7 +139,7 @@ async def test_labels(bed: Bed, hand: Hand) -> None:
 
 
 @pytest.mark.thorough
-async def test_the_lever(bed: Bed, hands: Hands) -> None:
+async def test_kill_switch_disarms_until_armed_with_a_reason(bed: Bed, hands: Hands) -> None:
     """After the kill switch every console stays disarmed until somebody arms it with a reason."""
     one, two = await hands(), await hands()
     await one.inject_or_fail("pause", "tikv1")
@@ -163,7 +163,7 @@ async def test_the_lever(bed: Bed, hands: Hands) -> None:
 
 
 @pytest.mark.thorough
-async def test_pressing_the_kill_switch_with_nothing_injected(bed: Bed, hand: Hand) -> None:
+async def test_kill_switch_without_faults_only_disarms(bed: Bed, hand: Hand) -> None:
     """Nothing is changed in the cluster, but the console is disarmed."""
     began = await bed.read_time()
     assert await hand.actor.revert_all("to be sure", disarm=True) == ()

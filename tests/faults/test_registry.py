@@ -51,7 +51,7 @@ def record_changes(registry: Registry) -> list[tuple[Injection | None, Injection
     return reported
 
 
-async def test_what_this_console_begins_is_nobody_elses(db: Database) -> None:
+async def test_own_injection_is_not_reported_as_foreign(db: Database) -> None:
     journal = WatchedJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)
@@ -60,7 +60,7 @@ async def test_what_this_console_begins_is_nobody_elses(db: Database) -> None:
     assert registry.live == (OWN_INJECTION,)
 
 
-async def test_what_was_put_back_meanwhile_stays_back(db: Database) -> None:
+async def test_injection_reverted_meanwhile_stays_reverted(db: Database) -> None:
     journal = LaggingJournal(db, "lab/1")
     journal.registry = registry = Registry(journal)
     reported = record_changes(registry)
@@ -69,7 +69,7 @@ async def test_what_was_put_back_meanwhile_stays_back(db: Database) -> None:
     assert (registry.live, reported) == ((), [])
 
 
-async def test_what_another_process_began_is_told(db: Database) -> None:
+async def test_injection_of_another_process_is_reported(db: Database) -> None:
     registry = Registry(Journal(db, "lab/1"))
     reported = record_changes(registry)
     await Journal(db, "lab/1").begin(OWN_INJECTION)

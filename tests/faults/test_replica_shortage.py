@@ -51,7 +51,7 @@ async def ask_shortage(answer: Callable[[str], bytes | None]) -> tuple[dict[int,
     return found, unread, paths
 
 
-async def test_none_lacking_is_three_short_answers() -> None:
+async def test_no_shortage_takes_three_short_responses() -> None:
     assert await ask_shortage(lambda check: build_http_response(200, EMPTY_ANSWER)) == ({}, "", list(REGION_CHECKS))
 
 
@@ -67,7 +67,7 @@ async def test_a_list_that_can_be_read_is_read_whole(number: int) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_list_beyond_that_is_not_read_and_not_taken_for_none() -> None:
+async def test_oversized_list_is_unread_and_not_taken_for_empty() -> None:
     """A large cluster that lost a store lists all of its regions."""
     listed = build_http_response(200, build_short_regions(30_000))
     found, unread, paths = await ask_shortage(
@@ -87,7 +87,7 @@ async def test_a_list_beyond_that_is_not_read_and_not_taken_for_none() -> None:
         build_http_response(200, b"[]"),
     ],
 )
-async def test_no_answer_is_not_none_lacking(answer: bytes) -> None:
+async def test_missing_response_is_not_taken_for_no_shortage(answer: bytes) -> None:
     _, unread, _ = await ask_shortage(lambda check: answer)
     assert "lack a replica" in unread
 

@@ -24,7 +24,7 @@ ALL_STORES = "all-stores"
         (1, None, ALL_STORES, 1),
     ],
 )
-async def test_the_narrower_one_counts(
+async def test_narrower_limit_applies(
     bed: Bed, hands: Hands, console: int, asked: int | None, selector: str, most: int | None
 ) -> None:
     hand = await hands(limit=console)

@@ -30,7 +30,7 @@ async def test_a_second_revert_changes_nothing(bed: Bed, hand: Hand) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target"), [("pause", "tikv1"), ("kill", "pd1"), ("partition", "tikv1")])
-async def test_two_reverts_at_once(bed: Bed, hands: Hands, kind: str, target: str) -> None:
+async def test_concurrent_reverts_all_complete(bed: Bed, hands: Hands, kind: str, target: str) -> None:
     """Two reverts of the kill switch's console and one of another process all say COMPLETE."""
     one, two = await hands(), await hands()
     picture = await bed.snapshot_service(target)
@@ -57,7 +57,9 @@ MANUAL_REVERTS = [
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("kind", "target", "by_hand"), MANUAL_REVERTS)
-async def test_after_somebody_reverted_it_by_hand(bed: Bed, hand: Hand, kind: str, target: str, by_hand: str) -> None:
+async def test_revert_completes_after_a_manual_revert(
+    bed: Bed, hand: Hand, kind: str, target: str, by_hand: str
+) -> None:
     """After `docker` in another terminal undid the fault, the revert has nothing to do and says COMPLETE."""
     picture = await bed.snapshot_service(target)
     ((network, end),) = picture["networks"].items()
@@ -72,7 +74,7 @@ async def test_after_somebody_reverted_it_by_hand(bed: Bed, hand: Hand, kind: st
 
 
 @pytest.mark.thorough
-async def test_after_the_frozen_process_was_killed(bed: Bed, hand: Hand) -> None:
+async def test_revert_of_a_pause_leaves_a_killed_process_alone(bed: Bed, hand: Hand) -> None:
     """A process killed while paused: the pause ended with it, and the kill is not the console's to revert."""
     injection = await hand.inject_or_fail("pause", "tikv1")
     await bed.run_docker("kill", bed.name("tikv1"))
@@ -84,7 +86,7 @@ async def test_after_the_frozen_process_was_killed(bed: Bed, hand: Hand) -> None
 
 
 @pytest.mark.thorough
-async def test_after_it_was_attached_again_without_its_name(bed: Bed, hand: Hand) -> None:
+async def test_revert_restores_the_alias_after_a_manual_reconnect(bed: Bed, hand: Hand) -> None:
     """Attached again by hand, the container lacks its alias until the revert restores it."""
     picture = await bed.snapshot_service("tikv1")
     await hand.inject_or_fail("partition", "tikv1")
@@ -98,7 +100,7 @@ async def test_after_it_was_attached_again_without_its_name(bed: Bed, hand: Hand
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["pause", "kill", "stop", "partition", "restart"])
-async def test_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_revert_completes_after_the_container_was_removed(bed: Bed, hand: Hand, kind: str) -> None:
     """The fault went with the removed container, which is no failure."""
     injection = await hand.inject_or_fail(kind, "tikv1")
     await bed.run_docker("rm", "-f", bed.name("tikv1"))
@@ -132,7 +134,7 @@ async def test_a_new_container_of_the_same_name_is_not_touched(bed: Bed, hand: H
 
 
 @pytest.mark.thorough
-async def test_what_starts_and_dies_again_is_partial(bed: Bed, hands: Hands) -> None:
+async def test_revert_is_partial_if_the_process_dies_again(bed: Bed, hands: Hands) -> None:
     """The start succeeded but the process died a moment later: PARTIAL, not COMPLETE."""
     await bed.make_short_lived("tikv1")
     hand = await hands(pace=RevertPace(undo_s=10, verify_s=5, stable_s=2, poll_s=0.05))
@@ -148,7 +150,7 @@ async def test_what_starts_and_dies_again_is_partial(bed: Bed, hands: Hands) -> 
 
 
 @pytest.mark.thorough
-async def test_one_that_cannot_be_reverted_does_not_stop_the_others(bed: Bed, hands: Hands) -> None:
+async def test_failed_revert_does_not_stop_the_others(bed: Bed, hands: Hands) -> None:
     """One of two reverts fails: the other succeeds, and each has its own result."""
     hand = await hands(pace=replace(bed.pace, verify_s=12, stable_s=1), limit=2)
     await bed.make_short_lived("tikv1")
@@ -160,7 +162,7 @@ async def test_one_that_cannot_be_reverted_does_not_stop_the_others(bed: Bed, ha
 
 
 @pytest.mark.thorough
-async def test_the_kill_switch_while_a_stop_is_under_way(bed: Bed, hand: Hand) -> None:
+async def test_kill_switch_reverts_a_stop_in_progress(bed: Bed, hand: Hand) -> None:
     """The engine waits for the grace period, the operator does not: later effects are reverted too."""
     await bed.make_stubborn("tikv1")
     began = await bed.read_time()

@@ -21,7 +21,7 @@ from .test_every_kind import check_refusal
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", [kind for kind, fault in FAULTS.items() if fault.needs_scratch])
-async def test_a_lab_that_allows_faults_is_not_ruined(bed: Bed, hand: Hand, kind: str) -> None:
+async def test_ordinary_lab_refuses_destructive_faults(bed: Bed, hand: Hand, kind: str) -> None:
     await check_refusal(bed, hand, kind, "tikv1", "UNAVAILABLE", "only in a scratch lab")
 
 

@@ -12,7 +12,7 @@ from .bed import DOCKER, SERVICES, SimBed
 
 @pytest.mark.thorough
 @pytest.mark.skipif(DOCKER is None, reason="no docker command line on this machine to compare the SDK with")
-async def test_the_same_cluster_is_seen_by_both(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sdk_and_command_line_see_the_same_cluster(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     began = await bed.read_time()
     await bed.run_docker("kill", bed.name("tikv1"))
     await bed.add_guest("guest", {"of": "nobody"})
@@ -46,7 +46,7 @@ async def test_the_sdk_acts_as_the_command_line_does(bed: SimBed, monkeypatch: p
     assert (await bed.inspect("tikv2"))["Config"]["Cmd"] == ["sleep", "600"]
 
 
-async def test_what_only_the_command_line_can_do_is_skipped_aloud(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_command_line_only_calls_are_skipped_with_a_reason(bed: SimBed, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(beds, "DOCKER", None)
     for words in (("top", "tikv1"), ("ps", "--latest"), ("info", "--format", "{{.Name}}")):
         with pytest.raises(pytest.skip.Exception, match=f"SDK does not stand in for it: docker {words[0]}"):

@@ -30,6 +30,6 @@ def test_hot_keys_are_one_record_whatever_the_lab_has(
     assert guest.threads == int(build_spec(kind).params["threads"])
 
 
-def test_another_program_is_not_taken_for_one() -> None:
+def test_other_program_is_not_taken_for_the_client() -> None:
     with pytest.raises(EngineError, match="not a go-ycsb one"):
         add_properties(["sysbench"], ["run"], ["threadcount=1"])

@@ -11,7 +11,7 @@ from console.model.platform import PlatformError
 from console.platforms.docker.lab import DockerLab
 
 
-async def test_an_error_after_its_only_caller_has_gone_is_neither_kept_nor_complained_of(lab: DockerLab) -> None:
+async def test_error_after_its_only_caller_left_is_neither_kept_nor_logged(lab: DockerLab) -> None:
     complaints: list[dict[str, Any]] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: complaints.append(context))
     answered = asyncio.Event()
@@ -35,7 +35,7 @@ async def test_an_error_after_its_only_caller_has_gone_is_neither_kept_nor_compl
     assert not complaints
 
 
-async def test_an_error_reaches_every_caller_who_waits(lab: DockerLab) -> None:
+async def test_error_reaches_every_waiting_caller(lab: DockerLab) -> None:
     async def fail() -> str:
         await asyncio.sleep(0)
         raise PlatformError("no answer")

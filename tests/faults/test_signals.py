@@ -50,7 +50,9 @@ async def inject_pause(bed: Bed, console: RunTerminal) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-async def test_a_console_told_to_end(bed: Bed, tmp_path: Path, number: signal.Signals) -> None:
+async def test_signalled_console_reverts_and_restores_the_terminal(
+    bed: Bed, tmp_path: Path, number: signal.Signals
+) -> None:
     """The console reverts its faults, restores the terminal, and its exit code names the signal."""
     was = await bed.snapshot_all()
     home = tmp_path / "state"
@@ -68,7 +70,7 @@ async def test_a_console_told_to_end(bed: Bed, tmp_path: Path, number: signal.Si
 
 
 @pytest.mark.thorough
-async def test_a_console_that_is_killed(bed: Bed, tmp_path: Path) -> None:
+async def test_watchdog_reverts_for_a_killed_console(bed: Bed, tmp_path: Path) -> None:
     """The watchdog reverts the fault of a killed console."""
     was = await bed.snapshot_all()
     home = tmp_path / "state"
@@ -94,7 +96,7 @@ async def test_a_console_that_is_killed(bed: Bed, tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_watchdog_does_not_hear_the_terminal_end(bed: Bed, shell: Shell) -> None:
+async def test_watchdog_ignores_terminal_signals(bed: Bed, shell: Shell) -> None:
     """The watchdog ignores SIGHUP and SIGINT, and reverts the fault at its end."""
     was = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "6", "--json")
@@ -114,7 +116,9 @@ async def test_a_watchdog_does_not_hear_the_terminal_end(bed: Bed, shell: Shell)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-async def test_with_the_watchdog_gone(bed: Bed, shell: Shell, sessions: Sessions, number: signal.Signals) -> None:
+async def test_next_console_reverts_after_the_watchdog_ended(
+    bed: Bed, shell: Shell, sessions: Sessions, number: signal.Signals
+) -> None:
     """A watchdog that ends early leaves the journal as it is, and the next console reverts what is overdue."""
     was = await bed.snapshot_service("tikv1")
     done = await shell.run("inject", "pause", "tikv1", *shell.cluster_options, "--duration", "15", "--json")

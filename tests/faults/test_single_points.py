@@ -49,11 +49,11 @@ def list_points(s: ClusterRedundancy) -> list[str]:
         ({"zones": {"tikv0": "a", "tikv1": "a", "tikv2": "b"}, "stores": ZONE_LABELS}, ["zone=a"]),
     ],
 )  # fmt: skip
-def test_each_kind_of_point(changes: dict[str, object], points: list[str]) -> None:
+def test_each_kind_of_single_point_is_listed(changes: dict[str, object], points: list[str]) -> None:
     assert list_points(replace(HEALTHY_CLUSTER, **changes)) == points  # type: ignore[arg-type]
 
 
-async def test_what_pd_is_asked_for(bed: SimBed, lab: DockerLab) -> None:
+async def test_labels_are_read_from_pd(bed: SimBed, lab: DockerLab) -> None:
     assert await lab.pd_queries.read_store_labels() == {name: {"host": name} for name in STORES}
     change = {"replication.location-labels": "zone, host"}
     await asyncio.to_thread(bed.server.call, lambda world: world.pd.config.update_values(change))

@@ -42,7 +42,7 @@ def answer(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("answer")
-async def test_it_names_the_store_the_end_and_the_way_back() -> None:
+async def test_warning_names_the_store_the_end_and_the_remedy() -> None:
     said = await describe_eviction(_Lab(7), TARGET)  # type: ignore[arg-type]
     assert "PD found tikv1 slow and keeps all leaders away from it until" in said
     assert '{"recovery-duration": 60}' in said
@@ -50,12 +50,12 @@ async def test_it_names_the_store_the_end_and_the_way_back() -> None:
 
 
 @pytest.mark.usefixtures("answer")
-async def test_another_store_is_none_of_its_business() -> None:
+async def test_eviction_of_another_store_is_ignored() -> None:
     assert await describe_eviction(_Lab(8), TARGET) == ""  # type: ignore[arg-type]
     assert await describe_eviction(_Lab(7), {"service": "pd0", "role": "pd"}) == ""  # type: ignore[arg-type]
 
 
-async def test_no_such_scheduler(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_scheduler_gives_no_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: Any) -> Any:
         raise EngineError("404", 404)
 
@@ -91,7 +91,7 @@ async def test_the_revert_ends_the_eviction_and_keeps_the_settings(bed: Bed, lab
 
 
 @pytest.mark.thorough
-async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, lab: Lab, hand: Hand) -> None:
+async def test_foreign_changes_are_left_and_named(bed: Bed, lab: Lab, hand: Hand) -> None:
     injection = await cause_eviction(bed, lab, hand)
     theirs = await set_recovery(lab, 700)
     (changed,) = await hand.actor.revert_injections([injection])
@@ -102,7 +102,7 @@ async def test_what_others_have_changed_or_caused_is_left_and_named(bed: Bed, la
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("was_added", [False, True])
-async def test_a_release_that_was_broken_off_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
+async def test_interrupted_release_is_finished(lab: Lab, hand: Hand, was_added: bool) -> None:
     before = await set_recovery(lab, 900)
     injection = await hand.inject_or_fail("cpu", "tikv1")
     await pd_admin.request_pd(lab, "DELETE", f"/schedulers/{SCHEDULER}")

@@ -51,16 +51,16 @@ def choose_targets(selector: str, fits: tuple[Role, ...] = STORE_KINDS, seed: in
         ("", []),
     ],
 )
-def test_forms(selector: str, services: list[str]) -> None:
+def test_selector_forms_choose_their_targets(selector: str, services: list[str]) -> None:
     assert choose_targets(selector) == services
 
 
-def test_a_name_in_a_list_that_nothing_has_is_named() -> None:
+def test_unknown_name_in_a_list_is_named() -> None:
     with pytest.raises(SelectorError, match=r"'tikv9' selects nothing; this fault can target tikv0, tikv1, tikv2"):
         choose_targets("tikv0,tikv9")
 
 
-def test_labels_choose_among_what_the_fault_fits() -> None:
+def test_labels_choose_among_the_roles_of_the_fault() -> None:
     assert choose_targets("zone=a", (Role.STORE, Role.PD)) == ["pd0", "tikv0"]
 
 
@@ -70,7 +70,7 @@ def test_pd_as_a_whole_is_a_target_of_faults_that_can_only_change_pd() -> None:
     assert choose_targets("pd", (Role.PD,), boxes=[build_container("pd")]) == ["pd"]
 
 
-def test_regions() -> None:
+def test_region_selectors_choose_its_stores() -> None:
     assert (parse_region("store-of-region:7"), parse_region("stores-of-region:7"), parse_region("tikv1")) == (
         7,
         7,
@@ -104,7 +104,7 @@ def test_the_hottest_store_is_the_one_that_pd_names() -> None:
         ("100 %", 3),
     ],
 )
-def test_how_many(selector: str, count: int) -> None:
+def test_count_selectors_choose_that_many(selector: str, count: int) -> None:
     assert len(choose_targets(selector)) == count
 
 
@@ -116,13 +116,13 @@ def test_n_minus_is_of_stores_where_the_fault_fits_stores(seed: int) -> None:
 
 
 @pytest.mark.parametrize("selector", ["0%", "101%", "random:0", "n-0"])
-def test_shares_that_cannot_be_meant(selector: str) -> None:
+def test_invalid_shares_are_refused(selector: str) -> None:
     with pytest.raises(SelectorError):
         choose_targets(selector)
 
 
 @given(st.sampled_from(["random", "random:2", "n-2", "50%"]), st.integers(0, 2**16))
-def test_chance_repeats_by_its_seed_and_takes_only_what_runs(selector: str, seed: int) -> None:
+def test_random_choice_repeats_by_seed_and_takes_only_running_targets(selector: str, seed: int) -> None:
     boxes = [
         *ALL_CONTAINERS[:-1],
         build_container("tikv9", running=False, state="exited"),
@@ -138,7 +138,7 @@ def test_chance_repeats_by_its_seed_and_takes_only_what_runs(selector: str, seed
     )
 
 
-def test_hosts() -> None:
+def test_host_selector_chooses_its_components() -> None:
     boxes = [replace(c, host="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
     assert choose_targets("host:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
     assert choose_targets("host:b", boxes=boxes) == ["tikv1", "tikv2"]
@@ -149,7 +149,7 @@ def test_hosts() -> None:
         choose_targets("host:a")
 
 
-def test_zones() -> None:
+def test_zone_selector_chooses_its_components() -> None:
     boxes = [replace(c, zone="a" if c.service in ("pd0", "tikv0") else "b") for c in ALL_CONTAINERS]
     assert choose_targets("zone:a", tuple(Role), boxes=boxes) == ["pd0", "tikv0"]
     with pytest.raises(SelectorError, match="there is no such zone"):

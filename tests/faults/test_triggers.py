@@ -233,7 +233,7 @@ async def test_the_tombstone_of_another_store_is_never_removed(bed: SimBed, hand
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["disk-hang", "long-absence", "scale-out"])
-async def test_nothing_is_left_after_a_sigkill_of_the_console(bed: SimBed, shell: Shell, kind: str) -> None:
+async def test_sigkill_of_the_console_leaves_no_fault(bed: SimBed, shell: Shell, kind: str) -> None:
     was = await snapshot_cluster(bed, kind)
     await crash_console(bed, shell, (kind, "store", "verified"), watched=True)
     await wait_until_reverted(bed, shell)

@@ -79,7 +79,7 @@ async def inject(session: Session, kind: str, target: str) -> str:
 
 
 @pytest.mark.thorough
-async def test_it_is_one_cluster(session: Session) -> None:
+async def test_two_hosts_form_one_cluster(session: Session) -> None:
     cluster = session.view().cluster
     assert (list_services(cluster, "a"), list_services(cluster, "b")) == (ON_FIRST, ON_SECOND)
     assert await session.wait_until(lambda: session.view().level.value == "GREEN", TIMEOUT_S)

@@ -27,7 +27,7 @@ async def snapshot_everything(bed: Bed) -> tuple[Any, ...]:
 
 
 @pytest.mark.thorough
-async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> None:
+async def test_reverting_an_unapplied_fault_changes_nothing(bed: Bed, lab: DockerLab) -> None:
     """A console died, or the engine lost the call, just before the injection: the journal says that it may have
     happened. The revert only runs helpers that look, and removes them."""
     was, boxes = await snapshot_everything(bed), await lab.list_instances()
@@ -54,7 +54,7 @@ async def test_reverting_any_kind_changes_nothing(bed: Bed, lab: DockerLab) -> N
 
 
 @pytest.mark.thorough
-async def test_an_intent_alone_asks_the_engine_nothing(
+async def test_reverting_an_intent_makes_no_engine_call(
     bed: Bed, lab: DockerLab, hand: Hand, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refuse_call(*_: Any) -> None:
@@ -73,7 +73,7 @@ async def test_an_intent_alone_asks_the_engine_nothing(
 
 
 @pytest.mark.thorough
-async def test_its_console_begins_just_then(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_intent_applied_meanwhile_is_reverted(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     """The injection was read as an intent, but is under way when it is to be closed: then it is reverted."""
     done = await hand.inject_or_fail("pause", "tikv1")
     read = replace(done, state=InjectionState.INTENT)
@@ -83,7 +83,7 @@ async def test_its_console_begins_just_then(bed: Bed, lab: DockerLab, hand: Hand
 
 
 @pytest.mark.thorough
-async def test_reverted_before_it_was_applied(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_intent_closed_first_is_not_applied(bed: Bed, hand: Hand, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reverse case: another process closes the intent first, and nothing is injected."""
     begin = Journal.begin
 
@@ -100,7 +100,7 @@ async def test_reverted_before_it_was_applied(bed: Bed, hand: Hand, monkeypatch:
 
 
 @pytest.mark.thorough
-async def test_what_does_not_say_how_to_undo_it_is_for_a_human(bed: Bed, lab: DockerLab, hand: Hand) -> None:
+async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: DockerLab, hand: Hand) -> None:
     done = await hand.inject_or_fail("pause", "tikv1")
     await hand.actor.db.execute("UPDATE injections SET undo = '{\"cont'")
     (damaged,) = await hand.actor.journal.list_live()

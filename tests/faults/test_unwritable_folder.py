@@ -21,7 +21,7 @@ from .fixtures import Hand, Sessions
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("error", ["fill", "read_only"])
-async def test_all_is_put_back(
+async def test_faults_are_reverted_with_an_unwritable_folder(
     bed: Bed, lab: DockerLab, small_disk: SmallDisk, sessions: Sessions, monkeypatch: pytest.MonkeyPatch, error: str
 ) -> None:
     """Both `revert` and a newly opened console revert the fault."""

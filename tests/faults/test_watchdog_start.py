@@ -24,7 +24,7 @@ async def _ensure_running(db: Database) -> None:
     await watchdog.ensure_watchdog_running(db, db.path, "unix:///nowhere", "lab", "lab")
 
 
-async def test_another_one_is_started_after_one_that_gave_way(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_watchdog_starts_after_one_that_yielded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first one finds the lease of a watchdog that is about to end, and ends too."""
     db = await Database.open(tmp_path / "console.db")
     loop = asyncio.get_running_loop()
@@ -43,7 +43,7 @@ async def test_another_one_is_started_after_one_that_gave_way(tmp_path: Path, mo
     assert len(started) == 2
 
 
-async def test_one_that_fails_is_an_error_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failing_watchdog_is_an_error_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The message has the exit code and the place of the log."""
     db = await Database.open(tmp_path / "console.db")
     failing = [sys.executable, "-c", "raise SystemExit(3)"]

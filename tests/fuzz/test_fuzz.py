@@ -27,13 +27,13 @@ def read_corpus() -> list[Any]:
 
 
 @pytest.mark.parametrize(("target", "kept"), read_corpus())
-def test_what_was_found_once(target: str, kept: Any) -> None:
+def test_earlier_fuzz_findings_pass(target: str, kept: Any) -> None:
     TARGETS[target].run(kept)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("target", TARGETS)
-def test_a_short_look(target: str) -> None:
+def test_short_fuzz_run_finds_no_failure(target: str) -> None:
     inputs, run = TARGETS[target].inputs(), TARGETS[target].run
 
     @settings(max_examples=EXAMPLE_COUNTS.get(target, 60), derandomize=True, database=None, phases=(Phase.generate,))

@@ -25,7 +25,7 @@ def read_offset(server: SimServer, name: str) -> float:
 
 
 @pytest.mark.parametrize(("target", "offset"), [("tikv1", -600), ("tikv1", 300), ("pd0", 30), ("pd0", -600)])
-async def test_a_clock_is_wrong_and_right_again(
+async def test_clock_skew_is_injected_and_reverted(
     session: Session, server: SimServer, target: str, offset: float
 ) -> None:
     injection = await skew(session, target, offset)
@@ -38,7 +38,7 @@ async def test_a_clock_is_wrong_and_right_again(
     assert read_offset(server, target) == 0
 
 
-async def test_a_clock_that_stays_wrong_is_said_with_its_remedy(session: Session, server: SimServer) -> None:
+async def test_remaining_skew_is_reported_with_its_remedy(session: Session, server: SimServer) -> None:
     """A chaos-daemon that was started anew recovers nothing, and Chaos Mesh says that it has."""
     injection = await skew(session, "tikv1", -600)
 

@@ -39,9 +39,7 @@ def count_objects(server: SimServer, kube: KubeServer) -> int:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_fault_is_injected_and_taken_back(
-    session: Session, server: SimServer, kube: KubeServer, kind: str
-) -> None:
+async def test_fault_is_injected_and_reverted(session: Session, server: SimServer, kube: KubeServer, kind: str) -> None:
     injection = await inject(session, kind)
     assert count_objects(server, kube) == 1
     result = await session.operations.revert(injection)
@@ -59,7 +57,7 @@ async def test_a_process_that_ends_comes_back_by_itself(
     assert await session.wait_until(lambda: session.view().cluster.instances["tikv1"].state == "running", TIMEOUT_S)
 
 
-async def test_what_does_not_recover_is_said_with_the_reason(
+async def test_failed_recovery_is_reported_with_its_reason(
     session: Session, server: SimServer, kube: KubeServer
 ) -> None:
     injection = await inject(session, "partition")
@@ -94,7 +92,7 @@ async def test_a_namespace_has_to_allow_faults(session: Session, server: SimServ
     assert "chaos-console/allow" in refused.reason
 
 
-async def test_a_pd_member_is_ill_for_less_time_than_its_operator_waits(session: Session) -> None:
+async def test_pd_fault_is_shorter_than_the_operator_failover(session: Session) -> None:
     # On a starved machine the other members may seem lost, which is not what this test is about.
     requests = [InjectionRequest("kill", "pd0", duration_s=each, allow_quorum_loss=True) for each in (None, 300)]
     short, long = [await session.operations.preview(request) for request in requests]
@@ -141,7 +139,7 @@ async def wait_until_ended(session: Session, injection: str) -> str:
     return session.operations.actor.registry[injection].note
 
 
-async def test_a_killed_pod_is_not_said_to_have_crashed(session: Session) -> None:
+async def test_killed_pod_is_not_reported_as_crashed(session: Session) -> None:
     """Its exit code, 128, is the kubelet's failure to start the command in the other image."""
     injection = await inject(session, "kill")
     assert await session.wait_until(lambda: any(j.diagnosis.fault == "kill" for j in session.diagnosed), TIMEOUT_S)

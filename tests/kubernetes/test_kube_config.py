@@ -137,14 +137,14 @@ def with_user(user: str) -> str:
     ],
     ids=count(),
 )
-def test_what_is_wrong_is_one_line(config: Path, text: str, context: str, said: str) -> None:
+def test_bad_kubeconfig_is_a_one_line_error(config: Path, text: str, context: str, said: str) -> None:
     config.write_text(text)
     with pytest.raises(PlatformError, match=said) as refused:
         KubeLogin(load_access(context))
     assert "\n" not in str(refused.value)
 
 
-def test_there_is_none(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_missing_kubeconfig_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     with pytest.raises(PlatformError, match="there is no kubeconfig"):

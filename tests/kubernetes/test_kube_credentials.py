@@ -54,7 +54,7 @@ async def send(client: str, front: LoginServer, user: dict[str, Any], cluster: d
         ({"auth-provider": OIDC}, [f"authorization: Bearer {LASTING_JWT}"], False),
     ],
 )
-async def test_a_user_is_shown(
+async def test_user_credentials_are_sent(
     client: str, front: LoginServer, user: dict[str, Any], headers: list[str], has_certificate: bool
 ) -> None:
     (front.folder / "token").write_text("filed\n")
@@ -91,7 +91,7 @@ async def test_the_certificate_is_checked_for_another_name(client: str, front: L
     assert await send(client, front, TOKEN, cluster) == ([BEARER], False)
 
 
-async def test_a_plugin_is_told_about_its_cluster(client: str, front: LoginServer) -> None:
+async def test_plugin_receives_its_cluster_info(client: str, front: LoginServer) -> None:
     script = f'echo "[\\"$1\\", \\"$NAME\\", $KUBERNETES_EXEC_INFO]" > told; {format_answer(token="own")}'
     user = front.write_plugin(script, args=["a b"], env=[{"name": "NAME", "value": "c"}], provideClusterInfo=True)
     extensions = [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "lab"}}]

@@ -151,7 +151,7 @@ PAGE = {"text": "<html><head><title>Sign in</title></head><body><h1>VPN &amp; SS
         ({"text": "welcome"}, "HTTP 200: welcome"),
     ],
 )
-async def test_a_gateway_is_named(front: LoginServer, answer: dict, said: str) -> None:
+async def test_gateway_error_is_named_and_retryable(front: LoginServer, answer: dict, said: str) -> None:
     front.answer = lambda: web.Response(**answer)
     with pytest.raises(PlatformError, match=f"^a gateway at {front.url} .*{said}") as failed:
         await front.open_api({}).request("GET", "/version")

@@ -51,7 +51,7 @@ def test_a_role_is_applied(server: SimServer) -> None:
     assert made == read
 
 
-async def test_a_right_is_asked_for_in_protobuf(kube: KubeServer) -> None:
+async def test_permission_is_queried_in_protobuf(kube: KubeServer) -> None:
     kube.denied.add("get pods")
     bodies = [b"k8s\0\x0a\0\x12\x0f\x12\x0d\x0a\x0b\x12\x03get\x2a\x04" + resource for resource in (b"pods", b"jobs")]
     answers = await ask(*(("POST", REVIEWS_PATH, body) for body in bodies))

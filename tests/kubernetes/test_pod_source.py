@@ -40,7 +40,7 @@ async def test_a_watch_that_is_too_old_begins_anew(session: Session, server: Sim
 
 
 @pytest.mark.thorough
-async def test_a_pod_made_anew_is_another_container(session: Session) -> None:
+async def test_recreated_pod_is_another_instance(session: Session) -> None:
     before = session.view().cluster.instances["tikv0"].id
     done = await session.operations.inject(InjectionRequest("stop", "tikv0", params={"grace": 1}))
     assert not isinstance(done, Refusal), done
@@ -81,7 +81,7 @@ def test_a_pause_image_in_the_place_of_a_store_is_no_store_that_runs() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_watch_that_falls_silent_is_given_up(session: Session, server: SimServer, kube: KubeServer) -> None:
+async def test_silent_watch_times_out(session: Session, server: SimServer, kube: KubeServer) -> None:
     """A connection that was lost without a sign brings neither changes nor its end."""
     is_silent = asyncio.Event()
 

@@ -143,7 +143,7 @@ async def test_a_handshake_without_end_is_closed_and_counts_as_silence(
 
 
 @pytest.mark.thorough
-async def test_a_dead_store_hangs_up_and_a_dead_server_tells_nothing(lab: KubeLab, server: SimServer) -> None:
+async def test_dead_store_hangs_up_and_dead_api_server_is_unknown(lab: KubeLab, server: SimServer) -> None:
     url = await find_store(lab)
     assert await wait_for_verdict(url) is Reach.OK
     server.call(lambda world: world.calls.kill(world.find_container("tikv1")))
@@ -172,7 +172,7 @@ async def test_a_refusal_is_no_failure_of_a_pod(kube: KubeServer, pki: Path, fla
 
 
 @pytest.mark.thorough
-async def test_the_console_sees_the_cluster_and_gives_pd_orders(server: SimServer, pki: Path, tmp_path: Path) -> None:
+async def test_console_observes_the_cluster_and_commands_pd(server: SimServer, pki: Path, tmp_path: Path) -> None:
     session = await open_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki)))
     try:
         await session.start()
@@ -201,7 +201,7 @@ async def test_the_doctor_asks_for_the_permissions_of_tls(
     assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
 
 
-async def test_without_settings_a_port_is_said_to_speak_tls(server: SimServer) -> None:
+async def test_tls_port_is_reported_without_settings(server: SimServer) -> None:
     lab = KubeLab.create(KubePods.find(ADDRESS), Settings())
     try:
         url = await find_store(lab)

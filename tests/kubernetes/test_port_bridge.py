@@ -40,7 +40,7 @@ async def read_reach(url: str) -> Reach:
     return HttpResponse.parse(await probe.get(url, "/status", TIMEOUT_S)).reach
 
 
-async def test_a_request_that_is_not_passed_on_tells_nothing(url: str, server: SimServer, kube: KubeServer) -> None:
+async def test_unforwarded_request_has_unknown_reach(url: str, server: SimServer, kube: KubeServer) -> None:
     assert await read_reach(url) is Reach.OK
     kube.denied.add("get pods/proxy")
     assert await read_reach(url) is Reach.UNKNOWN

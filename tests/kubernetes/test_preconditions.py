@@ -36,7 +36,7 @@ async def lab(server: SimServer) -> AsyncIterator[KubeLab]:
     await opened.disconnect()
 
 
-async def test_nothing_is_missing(lab: KubeLab) -> None:
+async def test_complete_setup_passes_all_preconditions(lab: KubeLab) -> None:
     found = await check_all(lab)
     assert not [p for p in found if p.ok is False]
     (accepted,) = [p.message for p in found if p.name == "faults"]
@@ -72,14 +72,14 @@ async def test_faults_of_disks_are_refused_on_arm(lab: KubeLab, kube: KubeServer
 
 
 @pytest.mark.parametrize("kind", ["kill", "eviction"])
-async def test_what_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
+async def test_fault_that_operator_2_undoes_is_refused(lab: KubeLab, kind: str) -> None:
     store = next(p for p in await lab.list_instances() if p.name == "tikv1")
     managed = replace(store, labels={"pingcap.com/managed-by": "tidb-operator"})
     with pytest.raises(PlatformError, match="TiDB Operator v2"):
         await KubePlatform().kinds[kind].plan(lab, managed, InjectionSpec("test", {}, 60))
 
 
-async def test_no_chaos_mesh(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:
+async def test_missing_chaos_mesh_is_reported(lab: KubeLab, server: SimServer, kube: KubeServer) -> None:
     def remove() -> None:
         kube.has_chaos_mesh = False
 
@@ -92,7 +92,7 @@ async def test_no_chaos_mesh(lab: KubeLab, server: SimServer, kube: KubeServer) 
     [("kube:///nowhere/", "the namespace nowhere does not exist"), ("kube:///tidb/other", "of the cluster other")],
     ids=["namespace", "cluster"],
 )
-async def test_a_place_without_a_cluster_is_named(server: SimServer, address: str, said: str) -> None:
+async def test_namespace_without_a_cluster_is_named(server: SimServer, address: str, said: str) -> None:
     del server  # it sets KUBECONFIG
     empty = KubeLab.create(KubePods.find(address), Settings())
     try:

@@ -67,7 +67,7 @@ async def read_row(view: View) -> str:
         return next(row for row in driver.read_text("Topology").splitlines() if NAME in row)
 
 
-async def test_on_docker_it_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
+async def test_new_role_on_docker_is_shown_probed_killed_diagnosed_and_reverted(tmp_path: Path) -> None:
     with SimServer() as sim:
         session = await open_session(Options(home=tmp_path, address=sim.addresses.docker_host, record=False))
 
@@ -100,7 +100,7 @@ async def test_on_docker_it_is_shown_probed_killed_diagnosed_and_reverted(tmp_pa
             await session.close("over")
 
 
-def test_on_kubernetes_its_pod_has_the_role_and_the_port() -> None:
+def test_new_role_on_kubernetes_has_its_pod_and_port() -> None:
     pod = {"metadata": {"name": "basic-cache-0", "labels": {COMPONENT_LABEL: "cache"}}}
     role = parse_pod(pod, {}).role
     assert (role, list_ports(role)) == ("cache", [f"{PORT}/tcp"])

@@ -43,7 +43,7 @@ def measure_expression(text: str, cluster: Cluster, ops: float | None = None) ->
         ("stale > 15s", "stale > 15 s"),
     ],
 )
-def test_reading(text: str, shown: str) -> None:
+def test_condition_survives_the_round_trip(text: str, shown: str) -> None:
     assert str(parse_condition(text)) == shown
     assert parse_condition(shown) == parse_condition(text)
 
@@ -59,12 +59,12 @@ def test_reading(text: str, shown: str) -> None:
         ("errors > -5%", "expected METRIC"),
     ],
 )
-def test_what_cannot_be_read_says_why(text: str, why: str) -> None:
+def test_invalid_condition_gives_its_reason(text: str, why: str) -> None:
     with pytest.raises(AbortError, match=why):
         parse_condition(text)
 
 
-def test_metrics() -> None:
+def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
     c = build_working_cluster(10, 100, 80, errors=20, mean_us=3000)
     assert measure_expression("errors > 1%", c) == 20
     assert measure_expression("throughput < 1/s", c) == 80
@@ -95,17 +95,17 @@ def test_a_client_whose_calls_hang_has_no_throughput() -> None:
 
 
 @pytest.mark.parametrize("metric", ["errors > 0%", "throughput < 9/s", "latency > 0 ms", "stores < 9", "members < 9"])
-def test_what_cannot_be_measured_does_not_trip(metric: str) -> None:
+def test_unmeasurable_condition_does_not_trip(metric: str) -> None:
     assert start_watch([metric], Cluster()).check_cluster(Cluster(t=99))[1] is None
 
 
-def test_a_share_of_nothing_is_refused_when_it_is_asked_for() -> None:
+def test_share_without_a_baseline_is_refused() -> None:
     with pytest.raises(AbortError, match="no throughput to take a share of"):
         start_watch(["throughput < 30%"], Cluster())
     assert start_watch([], Cluster(), ["throughput < 30%"]).check_cluster(Cluster(t=9))[1] is None
 
 
-def test_it_must_hold_in_a_row() -> None:
+def test_condition_must_hold_continuously() -> None:
     seen = start_watch(["throughput < 50% for 3 s"], build_working_cluster(10, 100, 100))
     tripped = None
     for t, ops in enumerate([40, 40, 60, 40, 40, 40], start=11):
@@ -119,7 +119,7 @@ def test_it_must_hold_in_a_row() -> None:
 
 @pytest.mark.thorough
 @given(st.lists(st.floats(0, 200), min_size=1, max_size=30), st.integers(0, 5))
-def test_it_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold: int) -> None:
+def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold: int) -> None:
     seen = AbortWatch((AbortCondition("throughput", True, 100, "/s", hold),))
     for t, ops in enumerate(values):
         seen, tripped = seen.check_cluster(build_working_cluster(t, ops))

@@ -13,7 +13,7 @@ from console.model.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_dela
 
 
 @given(st.floats(0, 1e7), st.sampled_from([0.01, 0.03, 0.25, 0.5, 2.0]))
-def test_everybody_wakes_on_a_beat_and_after_some_rest(now: float, seconds: float) -> None:
+def test_tasks_wake_on_a_beat_after_a_minimum_sleep(now: float, seconds: float) -> None:
     """The rest lasts half a period to one and a half, so a task that is woken a little early is not woken twice."""
     with patch.object(time, "monotonic", return_value=now):
         rest = calculate_beat_delay(seconds)
@@ -26,7 +26,7 @@ def test_everybody_wakes_on_a_beat_and_after_some_rest(now: float, seconds: floa
 
 @pytest.mark.parametrize("seconds", [0.5, 2.0])
 @given(now=st.floats(0, 1e7))
-def test_what_is_done_seldom_is_not_done_where_clusters_are_asked(seconds: float, now: float) -> None:
+def test_rare_tasks_avoid_the_polling_beat(seconds: float, now: float) -> None:
     with patch.object(time, "monotonic", return_value=now):
         off = (now + calculate_beat_delay(seconds)) % POLL_PERIOD_S
     assert min(off, POLL_PERIOD_S - off) == pytest.approx(BEAT_S, abs=1e-5)

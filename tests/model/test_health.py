@@ -77,7 +77,7 @@ def test_a_store_that_only_pd_can_see_is_evaluated_by_its_heartbeats(
         (Cluster(), Condition.UNKNOWN, "nothing was heard"),
     ],
 )
-def test_a_store(cluster: Cluster, condition: Condition, why: str) -> None:
+def test_store_condition_has_its_reason(cluster: Cluster, condition: Condition, why: str) -> None:
     found = evaluate_store(cluster, "tikv1")
     assert found.condition is condition
     assert why in found.why
@@ -92,7 +92,7 @@ def test_a_store(cluster: Cluster, condition: Condition, why: str) -> None:
         (build_store_cluster(), []),
     ],
 )
-def test_a_silent_port_is_told_from_what_the_engine_or_a_refusal_proves(cluster: Cluster, silent: list[str]) -> None:
+def test_silent_port_is_distinguished_from_a_proven_failure(cluster: Cluster, silent: list[str]) -> None:
     assert list_silent(cluster) == silent
 
 
@@ -110,9 +110,7 @@ def build_members(views: dict[str, dict[str, bool]], lost: str = "") -> Cluster:
         ({}, Condition.WELL),
     ],
 )
-def test_a_member_is_ill_where_most_of_the_others_say_so(
-    views: dict[str, dict[str, bool]], condition: Condition
-) -> None:
+def test_member_is_unhealthy_if_most_others_say_so(views: dict[str, dict[str, bool]], condition: Condition) -> None:
     assert evaluate_member(build_members(views), "pd0").condition is condition
 
 
@@ -122,7 +120,7 @@ def test_the_view_of_a_lost_member_does_not_count() -> None:
     assert evaluate_member(cluster, "pd1").condition is Condition.LOST
 
 
-def test_a_majority_is_counted_over_what_holds_replicas() -> None:
+def test_majority_counts_only_stores_with_replicas() -> None:
     stores = {f"tikv{n}": Store(f"tikv{n}", build_pd_store("Up", n)) for n in range(3)}
     stores["tikv8"] = Store("tikv8", build_pd_store("Tombstone", 8))
     stores["tikv9"] = Store("tikv9", build_pd_store("Tombstone", 9))
@@ -135,7 +133,7 @@ def test_a_majority_is_counted_over_what_holds_replicas() -> None:
 
 
 @pytest.mark.parametrize("state", ["exited", "created", "running"])
-def test_what_never_joined_took_no_replica_with_it(state: str) -> None:
+def test_container_that_never_joined_is_no_lost_replica(state: str) -> None:
     """`docker run IMAGE --version` leaves a stopped container that PD has never heard of."""
     cluster = build_store_cluster()
     old = Instance("old-tikv", "old-tikv", Role.STORE, state)
@@ -146,7 +144,7 @@ def test_what_never_joined_took_no_replica_with_it(state: str) -> None:
     assert not is_leftover(replace(beside, stores=elsewhere), "old-tikv"), "it may be the one that PD lists"
 
 
-def test_nothing_known_is_neither_well_nor_lost() -> None:
+def test_unknown_cluster_is_neither_healthy_nor_lost() -> None:
     assert count_well(Cluster(), Role.STORE) is None
     assert find_lost_majority(Cluster()) is None
 
@@ -165,7 +163,7 @@ def test_a_starved_console_that_gets_answers_is_not_blind() -> None:
     assert evaluate_level(cluster, ()) is Level.GREEN
 
 
-def test_a_moments_delay_makes_nobody_blind_and_one_after_the_other_does() -> None:
+def test_only_repeated_delays_make_the_console_blind() -> None:
     cluster = build_store_cluster()
     a_moment = Observer(10, 400, sick_since=cluster.t, sick_until=cluster.t + 3, late_ms=400)
     assert evaluate_level(replace(cluster, observer=a_moment), ()) is Level.GREEN
@@ -173,33 +171,33 @@ def test_a_moments_delay_makes_nobody_blind_and_one_after_the_other_does() -> No
     assert evaluate_level(replace(cluster, t=16, observer=again_and_again), ()) is Level.BLIND, "its last answer is old"
 
 
-def test_no_source_works() -> None:
+def test_cluster_is_unobservable_if_no_source_works() -> None:
     sources = {n: SourceHealth(n, False) for n in ("docker", "probes")}
     assert is_unobservable(Cluster(t=10, sources=sources))
     assert not is_unobservable(Cluster(t=10, sources={**sources, "probes": SourceHealth("probes", True)}))
 
 
-def test_what_fails_is_never_green_whether_an_incident_was_made_of_it_or_not() -> None:
+def test_failing_component_is_never_green_even_without_an_incident() -> None:
     cluster = build_store_cluster(state="Down")
     assert evaluate_level(cluster, ()) is Level.YELLOW
     assert [h.name for h in list_failing(cluster)] == ["tikv1"]
 
 
-def test_nothing_heard_of_anybody_is_blind_and_not_well() -> None:
+def test_cluster_without_any_response_is_blind() -> None:
     tls = Probe(Reach.ERROR, at=9.0, detail="SpeaksTls it speaks TLS: give its CA")
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": tls}})
     assert evaluate_level(cluster, ()) is Level.BLIND
     assert "it speaks TLS" in evaluate_member(cluster, "pd0").why
 
 
-def test_members_without_a_store_are_no_cluster_that_is_well() -> None:
+def test_cluster_without_a_store_is_not_green() -> None:
     """A PD that was never bootstrapped answers its health checks, but a cluster that stores nothing is not GREEN."""
     cluster = Cluster(t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE}})
     assert evaluate_level(cluster, ()) is Level.BLIND
     assert evaluate_level(replace(cluster, t=2), ()) is Level.GREEN
 
 
-def test_a_port_that_never_answered_as_pd_does_is_no_member_that_is_well() -> None:
+def test_port_that_never_answered_as_pd_is_no_healthy_member() -> None:
     wrong = Probe(Reach.UNKNOWN, at=9.0, misses=2)
     cluster = Cluster(
         t=10, members={"pd0": Member("pd0")}, probes={"pd0": {"ping": HEALTHY_PROBE, "stores": wrong, "members": wrong}}

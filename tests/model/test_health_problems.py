@@ -43,7 +43,7 @@ def test_a_problem_is_named_and_makes_the_level_yellow(pd: PdStore, regions: dic
         assert evaluate_level(cluster, ()) is (Level.YELLOW if said else Level.GREEN)
 
 
-def test_what_is_worth_a_look_is_no_problem() -> None:
+def test_notes_leave_the_level_green() -> None:
     cluster = build_cluster(replace(WELL, state="Offline"))
     container = Instance("lab-tikv0-1", "tikv0", Role.STORE, "running", unhealthy=True)
     cluster = replace(cluster, instances={"tikv0": container})

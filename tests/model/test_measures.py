@@ -24,14 +24,14 @@ def build_cluster(t: float, *intervals: Interval, finished: bool = False) -> Clu
     return Cluster(t=t, workload=Workload(intervals, finished=finished))
 
 
-def test_of_the_last_interval() -> None:
+def test_measures_use_the_last_interval() -> None:
     now = build_cluster(11, build_interval(10, 900), build_interval(11, 1000, errors=10))
     assert measure_cluster("throughput", now) == 1000
     assert measure_cluster("latency", now) == 2.0
     assert measure_cluster("errors", now) == pytest.approx(100 * 10 / 1010)
 
 
-def test_a_client_that_says_nothing_does_nothing() -> None:
+def test_silent_client_has_zero_throughput() -> None:
     now = build_cluster(20, build_interval(10, 900))
     assert measure_cluster("throughput", now) == 0.0
     assert measure_cluster("latency", now) is None
@@ -39,7 +39,7 @@ def test_a_client_that_says_nothing_does_nothing() -> None:
 
 
 @pytest.mark.parametrize("now", [Cluster(t=5), build_cluster(11, build_interval(10, 900), finished=True)])
-def test_no_client_is_no_measure(now: Cluster) -> None:
+def test_throughput_is_unmeasured_without_a_client(now: Cluster) -> None:
     assert measure_cluster("throughput", now) is None
 
 
@@ -51,14 +51,14 @@ def test_coverage_is_the_share_of_regions_that_have_a_leader() -> None:
     assert measure_cluster("coverage", Cluster(stores=stores)) is None
 
 
-def test_how_far_peers_and_health_are_off() -> None:
+def test_rebalance_and_affected_are_measured() -> None:
     """Abort conditions use both measures: `rebalance > 40%`, `affected > 1`."""
     stores = {f"tikv{n}": Store(f"tikv{n}", PdStore(n, "", "Up", None, 3, 8 + n, 1)) for n in range(1, 4)}
     assert measure_cluster("rebalance", Cluster(stores=stores)) == 20
     assert measure_cluster("rebalance", Cluster()) is None
 
 
-def test_how_long_pd_moves_data_and_how_busy_the_busiest_store_is() -> None:
+def test_data_movement_and_busiest_store_are_measured() -> None:
     cluster = Cluster(t=100.0, regions=Regions(total=3), operators=("move",), operators_since=40.0)
     assert measure_cluster("moving", cluster) == 60.0
     assert measure_cluster("moving", Cluster(regions=Regions(total=3))) == 0.0
@@ -77,7 +77,7 @@ def test_the_baseline_is_the_median_of_the_last_minute() -> None:
     assert measure_baseline_ops(Cluster()) is None
 
 
-def test_a_name_that_is_no_measure() -> None:
+def test_unknown_measure_is_refused() -> None:
     with pytest.raises(KeyError):
         measure_cluster("nosuch", Cluster())
 
@@ -102,11 +102,11 @@ def build_sample(**values: float) -> Sample:
         ("throughput", [build_sample(ops=0)], ""),  # steady state sets it no limit
     ],
 )
-def test_why_it_is_no_steady_state(name: str, samples: list[Sample], why: str) -> None:
+def test_deviation_from_steady_state_is_described(name: str, samples: list[Sample], why: str) -> None:
     assert MEASURES_BY_NAME[name].describe_deviation(samples, SteadyStateLimits()) == why
 
 
-def test_bounds_read_as_they_are_kept() -> None:
+def test_bound_text_matches_its_check() -> None:
     assert str(Bound(True, 200)) == "<= 200"
     assert Bound(True, 200).is_kept_by(200)
     assert not Bound(False, 100).is_kept_by(99.9)
@@ -124,7 +124,7 @@ def build_serving_cluster(*stores: dict[str, float], at: float = 10.0) -> Cluste
     return Cluster(t=11.0, stores=made)
 
 
-def test_the_99th_percentile_of_what_the_stores_answered_lately() -> None:
+def test_store_p99_covers_recent_requests_of_all_stores() -> None:
     """The buckets of all stores are added up before the percentile is calculated."""
     fast = {"0.001": 90.0, "0.002": 100.0, "0.1": 100.0, "+Inf": 100.0}
     assert measure_stores_p99_ms(build_serving_cluster(fast)) == pytest.approx(1.9)
@@ -141,9 +141,9 @@ def test_the_99th_percentile_of_what_the_stores_answered_lately() -> None:
         build_serving_cluster({}),
     ],
 )
-def test_no_percentile_where_nothing_was_asked_or_nobody_says(cluster: Cluster) -> None:
+def test_percentile_is_unmeasured_without_requests_or_metrics(cluster: Cluster) -> None:
     assert measure_stores_p99_ms(cluster) is None
 
 
-def test_beyond_the_last_bound_is_said_as_that_bound() -> None:
+def test_percentile_beyond_the_last_bucket_is_its_bound() -> None:
     assert measure_stores_p99_ms(build_serving_cluster({"0.001": 1.0, "0.5": 2.0, "+Inf": 100.0})) == 500.0

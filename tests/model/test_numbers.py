@@ -20,7 +20,7 @@ SOURCE_FOLDER = Path(__file__).parents[2] / "console"
     [("12", 12), ("007", 7), (12, 12), ("\u0663", 3), ("1\u00b2", None), ("\u2460", None), ("9" * 5000, None),
      ("", None), ("-1", None), (-1, None), (True, None), (None, None), ([1], None), (2.0, None), (10**30, None)],
 )  # fmt: skip
-def test_a_whole_number(given_: object, number: int | None) -> None:
+def test_integer_is_parsed(given_: object, number: int | None) -> None:
     assert parse_int(given_) == number
 
 
@@ -31,7 +31,7 @@ def test_any_names_have_an_order(names: list[str]) -> None:
     assert sorted(["tikv10", "tikv2"], key=natural_sort_key) == ["tikv2", "tikv10"]
 
 
-def test_nobody_asks_isdigit_of_a_text() -> None:
+def test_source_never_calls_str_isdigit() -> None:
     """`str.isdigit` accepts characters that `int` refuses. `bytes.isdigit` does not."""
     asked = [
         f"{path.relative_to(SOURCE_FOLDER)}: {line.strip()}"

@@ -17,7 +17,7 @@ from console.model.quantity import parse_quantity
         ("500us", "ms", 0.5), ("500\u00b5s", "ms", 0.5), ("512Mi", "MB", 512), ("1Gi", "MB", 1024),
     ],
 )  # fmt: skip
-def test_it_is_read(text: str, unit: str, number: float) -> None:
+def test_valid_quantity_is_parsed(text: str, unit: str, number: float) -> None:
     assert parse_quantity(text, unit) == pytest.approx(number)
 
 
@@ -33,6 +33,6 @@ def test_it_is_read(text: str, unit: str, number: float) -> None:
         ("nan", "s", "is not a finite number"),
     ],
 )
-def test_it_is_refused(text: str, unit: str, said: str) -> None:
+def test_invalid_quantity_is_refused(text: str, unit: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         parse_quantity(text, unit)

@@ -22,7 +22,7 @@ def count_regions(cluster: Cluster, count: int) -> Cluster:
     return fold_all([Observation(cluster.t, "pd0", "regions", answer)], cluster)
 
 
-def test_the_steps_until_a_lab_is_ready() -> None:
+def test_readiness_names_the_pending_step() -> None:
     assert describe_wait(Cluster()) == "PD is electing its leader"
     stream = Stream()
     stream.broken["ycsb", "line"] = None

@@ -18,19 +18,19 @@ RECORDS = Path(__file__).parents[1] / "records"
 
 
 @pytest.mark.parametrize("text", PASSWORD_TEXTS)
-def test_a_password_goes(text: str) -> None:
+def test_password_is_redacted(text: str) -> None:
     out = redact_shapes(text)
     assert "hunter" not in out, out
     assert REDACTED_TEXT in out
 
 
 @pytest.mark.parametrize(("text", "part"), TOKEN_TEXTS)
-def test_a_token_goes(text: str, part: str) -> None:
+def test_token_is_redacted(text: str, part: str) -> None:
     assert part not in redact_shapes(text)
 
 
 @pytest.mark.parametrize("text", HARMLESS_TEXTS)
-def test_what_is_none_stays(text: str) -> None:
+def test_harmless_text_is_not_redacted(text: str) -> None:
     assert redact_shapes(text) == text
 
 
@@ -63,11 +63,11 @@ SLOW_PIECES = (
 # A quadratic algorithm would need hours for these texts.
 @pytest.mark.timeout(60)
 @parametrize_first_quick("piece", SLOW_PIECES)
-def test_no_text_takes_long(piece: str) -> None:
+def test_redaction_is_fast_for_any_text(piece: str) -> None:
     redact_shapes(piece * (200_000 // len(piece)))
 
 
-def test_what_was_hidden_stays_hidden_and_json_stays_json() -> None:
+def test_redaction_is_idempotent_and_keeps_json_valid() -> None:
     text = json.dumps({"env": ["DB_PASS=hunter2", "A=1"], "password": "hunter2", "n": 1})
     once = redact_shapes(text)
     assert json.loads(once)["n"] == 1

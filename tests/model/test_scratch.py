@@ -41,7 +41,7 @@ def test_a_mistake_is_named(block: dict[str, object], message: str) -> None:
         parse_lab_block(block)
 
 
-def test_a_label_may_look_like_a_place() -> None:
+def test_label_may_look_like_a_path() -> None:
     parse_lab_block({"set": ["server.labels.host=rack/7", "rocksdb.max-open-files=100"]})
 
 

@@ -26,7 +26,7 @@ def test_up_counts_only_with_a_heartbeat_since_the_start(
     assert find_missing_sign(StoreSigns(state, running_since, heard_at)) == missing
 
 
-def test_the_health_of_a_store_rests_on_it() -> None:
+def test_store_health_waits_for_a_new_heartbeat() -> None:
     """The guard counts a store as lost until PD has heard from it again."""
 
     def evaluate(beat_at: float) -> tuple[bool, str]:

@@ -24,7 +24,7 @@ from console.model.text import (
 
 @pytest.mark.thorough
 @given(st.text())
-def test_nothing_invisible_survives(text: str) -> None:
+def test_invisible_characters_are_removed(text: str) -> None:
     assert not [c for c in clean_line(text) if unicodedata.category(c) in ("Cc", "Cf", "Cs", "Co", "Zl", "Zp")]
 
 
@@ -33,14 +33,14 @@ def test_terminal_escapes_are_removed_whole() -> None:
     assert clean_line(hostile) == "aredblinkctxt31m"
 
 
-def test_what_a_command_prints_holds_no_escape() -> None:
+def test_command_output_has_no_escape() -> None:
     """Every output of a command goes through this stream, with any project, name or error in it."""
     sink = io.StringIO()
     CleanStream(sink).write("lab\x1b]52;c;eA==\x07 \x1b[2J\x9b\u202e half \ud800\tone\r\n")
     assert sink.getvalue() == "lab  half \tone\r\n"
 
 
-def test_cut_to_the_limit() -> None:
+def test_line_is_cut_to_the_limit() -> None:
     assert clean_line("x" * 50, 10) == "x" * 9 + "…"
 
 

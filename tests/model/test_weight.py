@@ -24,7 +24,7 @@ def test_leaders_are_a_share_of_all() -> None:
     assert describe_load(LED_CLUSTER, ["pd0"]) == "pd0 leads PD: every order to the cluster goes through it"
 
 
-def test_what_is_not_known_is_not_said() -> None:
+def test_unknown_load_is_not_described() -> None:
     assert describe_load(LED_CLUSTER, ["pd1", "ycsb", "nobody"]) == ""
     unknown = replace(LED_CLUSTER, stores={"tikv0": build_store(0, None)})
     assert describe_load(unknown, ["tikv0"]) == ""

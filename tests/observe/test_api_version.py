@@ -26,7 +26,7 @@ from tests.marks import parametrize_first_quick
         ("1.44", None, "1.44"),
     ],
 )
-def test_what_is_spoken(api: str, least: str | None, spoken: str) -> None:
+def test_api_version_is_negotiated(api: str, least: str | None, spoken: str) -> None:
     assert choose_version({"ApiVersion": api, "MinAPIVersion": least, "Version": "x"}) == spoken
 
 
@@ -38,7 +38,7 @@ def test_what_is_spoken(api: str, least: str | None, spoken: str) -> None:
         ({"ApiVersion": "1.30", "Version": "17.06"}, "17.06.*1.30.*1.40"),
     ],
 )
-def test_what_cannot_be_spoken_to(reported: dict[str, Any], why: str) -> None:
+def test_unsupported_api_version_is_refused(reported: dict[str, Any], why: str) -> None:
     with pytest.raises(EngineError, match=why):
         choose_version(reported)
 

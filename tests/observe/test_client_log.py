@@ -32,7 +32,7 @@ class Logs:
         await asyncio.Event().wait()
 
 
-async def test_it_is_said_once_and_the_next_container_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_log_failure_is_reported_once_and_the_next_container_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ycsb, "HEALTH_REPEAT_S", 0.01)
     client = replace(build_container("ycsb"), id="first", log_driver="none")
     logs, reported, seen, said = Logs("first"), asyncio.Event(), asyncio.Event(), list[tuple[bool, str]]()

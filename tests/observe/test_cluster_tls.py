@@ -47,7 +47,7 @@ def load_test_tls(pki: Path, *, pair: bool = False) -> TlsAccess:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("mutual", [False, True])
-async def test_with_the_right_certificates(pki: Path, mutual: bool) -> None:
+async def test_request_succeeds_with_the_right_certificates(pki: Path, mutual: bool) -> None:
     tls = load_test_tls(pki, pair=mutual)
     async with serve_tls(pki, mutual=mutual) as port:
         url = f"https://127.0.0.1:{port}"
@@ -57,21 +57,21 @@ async def test_with_the_right_certificates(pki: Path, mutual: bool) -> None:
         await client.close()
 
 
-async def test_without_its_ca_it_is_there_and_not_to_be_trusted(pki: Path) -> None:
+async def test_missing_ca_is_a_tls_error(pki: Path) -> None:
     async with serve_tls(pki) as port:
         answer = await probe.get(f"https://127.0.0.1:{port}", "/x", 3.0)
     assert answer["error"] == probe.BAD_TLS
     assert "cannot be verified" in answer["msg"]
 
 
-async def test_a_server_name_of_its_own(pki: Path) -> None:
+async def test_configured_server_name_is_verified(pki: Path) -> None:
     tls = TlsAccess(load_test_tls(pki).context, "elsewhere.example")
     async with serve_tls(pki) as port:
         answer = await probe.get(f"https://127.0.0.1:{port}", "/x", 3.0, tls)
     assert "Hostname mismatch" in answer["msg"]
 
 
-async def test_a_plain_request_to_it_is_explained(pki: Path) -> None:
+async def test_plain_request_to_a_tls_port_is_explained(pki: Path) -> None:
     """A handshake shows that the port speaks TLS, whatever its answer, so the process does not count as dead."""
     async with serve_tls(pki) as port:
         url, check = f"http://127.0.0.1:{port}", TlsCheck()
@@ -82,7 +82,7 @@ async def test_a_plain_request_to_it_is_explained(pki: Path) -> None:
     assert answer["rtt_ms"] == 1.0
 
 
-async def test_what_once_answered_is_dead_when_it_does_not(pki: Path) -> None:
+async def test_port_that_once_answered_times_out_when_silent(pki: Path) -> None:
     async with serve_tls(pki) as port:
         url, check = f"http://127.0.0.1:{port}", TlsCheck()
         await check.explain(url, {"status": 200, "body": ""})
@@ -90,7 +90,7 @@ async def test_what_once_answered_is_dead_when_it_does_not(pki: Path) -> None:
     assert answer["error"] == "ReadTimeout"
 
 
-async def test_a_port_in_the_clear_speaks_no_tls() -> None:
+async def test_plain_port_is_not_taken_for_tls() -> None:
     async def answer_in_clear(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(100)
         writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -102,7 +102,7 @@ async def test_a_port_in_the_clear_speaks_no_tls() -> None:
     assert not await is_tls_port("http://127.0.0.1:9")
 
 
-def test_files_that_are_none(tmp_path: Path, pki: Path) -> None:
+def test_invalid_certificate_files_are_refused(tmp_path: Path, pki: Path) -> None:
     assert load_tls(None, None, None, None) is NO_TLS
     (tmp_path / "no.pem").write_text("x")
     for ca in (tmp_path / "missing.pem", tmp_path / "no.pem"):
@@ -115,7 +115,7 @@ def test_files_that_are_none(tmp_path: Path, pki: Path) -> None:
 @pytest.mark.thorough
 @pytest.mark.parametrize("made_out_to", ["DNS:tikv1.lab", "IP:172.30.0.12"])
 @needs_openssl
-async def test_a_certificate_made_out_to_what_the_engine_calls_it(tmp_path: Path, made_out_to: str) -> None:
+async def test_certificate_for_the_container_name_is_accepted(tmp_path: Path, made_out_to: str) -> None:
     """The certificate names the container, while the console reaches the store through a port of this machine."""
     create_certificates(tmp_path, made_out_to)
     tls = load_test_tls(tmp_path)
@@ -134,7 +134,7 @@ async def test_a_certificate_made_out_to_what_the_engine_calls_it(tmp_path: Path
 
 @pytest.mark.thorough
 @needs_openssl
-async def test_a_certificate_made_out_to_somebody_else_stays_refused(tmp_path: Path) -> None:
+async def test_certificate_for_another_name_stays_refused(tmp_path: Path) -> None:
     create_certificates(tmp_path, "DNS:elsewhere.example")
     tls = load_test_tls(tmp_path)
     async with serve_tls(tmp_path) as port:
@@ -148,7 +148,7 @@ async def test_a_certificate_made_out_to_somebody_else_stays_refused(tmp_path: P
 
 @pytest.mark.thorough
 @needs_openssl
-async def test_a_container_that_was_made_anew_is_known_by_its_new_names(tmp_path: Path) -> None:
+async def test_recreated_container_is_known_by_its_new_names(tmp_path: Path) -> None:
     create_certificates(tmp_path, "IP:172.30.0.13")
     tls = load_test_tls(tmp_path)
     async with serve_tls(tmp_path) as port:

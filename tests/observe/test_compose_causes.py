@@ -37,5 +37,5 @@ NEW_OUTPUT = [
         ([], "no output"),
     ],
 )
-def test_the_cause_is_said_once(tail: list[str], cause: str | None) -> None:
+def test_compose_failure_cause_is_reported_once(tail: list[str], cause: str | None) -> None:
     assert _describe_cause(tail) == (cause or tail[-1])

@@ -34,7 +34,7 @@ async def serve_answer(slow: asyncio.Event | None = None) -> AsyncIterator[tuple
     server.close()
 
 
-async def test_what_was_never_reached_at_its_own_address_is_not_told() -> None:
+async def test_address_that_was_never_reached_is_not_reported() -> None:
     """The addresses of a remote engine lead nowhere from here, which says nothing about the process."""
     seen: list[Observation] = []
     async with serve_answer() as (url, _):
@@ -52,7 +52,7 @@ async def test_what_was_never_reached_at_its_own_address_is_not_told() -> None:
 
 
 @pytest.mark.parametrize("name", ["pd0", "tikv0"])
-async def test_an_idle_connection_that_ends_with_its_process_is_told_at_once(name: str) -> None:
+async def test_idle_connection_closed_by_its_process_is_reported_at_once(name: str) -> None:
     seen: list[Observation] = []
     reported = asyncio.Event()
 
@@ -81,7 +81,7 @@ async def test_an_idle_connection_that_ends_with_its_process_is_told_at_once(nam
     assert (seen[0].src, seen[0].kind, seen[0].data["error"]) == (name, "tcp", "RemoteProtocolError")
 
 
-def test_a_pd_member_that_hangs_is_told_from_one_that_is_cut_off() -> None:
+def test_hung_pd_member_is_distinguished_from_an_isolated_one() -> None:
     """The member's own address accepts connections and stays silent, or cannot be reached at all."""
     for error, symptom in (("ReadTimeout", "hangs"), ("ConnectTimeout", "out-of-reach")):
         detection = Detection(blind=True)
@@ -108,7 +108,7 @@ async def keeps(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, requ
     writer.close()
 
 
-async def test_a_process_is_asked_over_the_connection_that_is_there_and_the_kernel_tells_of_its_path() -> None:
+async def test_probe_reuses_its_connection_and_reads_the_path_delay_from_the_kernel() -> None:
     """The delay of the path is measured apart from the speed of the process."""
     requested: list[int] = []
     server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
@@ -122,7 +122,7 @@ async def test_a_process_is_asked_over_the_connection_that_is_there_and_the_kern
     server.close()
 
 
-async def test_where_a_held_connection_gets_no_answer_a_fresh_one_says_at_which_step_it_fails() -> None:
+async def test_fresh_connection_finds_the_failing_step_after_a_timeout() -> None:
     requested: list[int] = []
     server = await asyncio.start_server(lambda r, w: keeps(r, w, requested), "127.0.0.1", 0)
     url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -137,7 +137,7 @@ async def test_where_a_held_connection_gets_no_answer_a_fresh_one_says_at_which_
     assert (await path.send_request(url, 1.0))["error"] == "ConnectError"
 
 
-async def test_once_a_new_idle_connection_is_held_the_death_before_it_is_over() -> None:
+async def test_new_idle_connection_ends_the_earlier_reset() -> None:
     """A RESET that never ended would turn the next late answer into an incident."""
     reported: asyncio.Queue[Observation] = asyncio.Queue()
     held: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()

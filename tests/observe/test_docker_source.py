@@ -84,7 +84,9 @@ class WatchedSource:
         await self.wait_until(lambda: len(self.lists) >= wanted)
 
 
-async def test_at_rest_the_list_is_enough(bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_idle_source_needs_only_the_list(
+    bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
     monkeypatch.setattr(docker, "INSPECT_PERIOD_S", 3600.0)
     async with WatchedSource(engine, bed.project) as watching:
@@ -95,7 +97,7 @@ async def test_at_rest_the_list_is_enough(bed: SimBed, engine: CountingEngine, m
         assert engine.inspected > len(SERVICES)
 
 
-async def test_without_events_each_is_looked_at_every_time(
+async def test_every_container_is_inspected_each_time_without_events(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))
@@ -105,7 +107,7 @@ async def test_without_events_each_is_looked_at_every_time(
         assert engine.inspected >= 3 * len(SERVICES)
 
 
-async def test_now_and_then_all_are_looked_at(
+async def test_all_containers_are_inspected_periodically(
     bed: SimBed, engine: CountingEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(PERIODS, Poll.INSTANCES, Periods(0.1, 0.1, 0.1, 0.1))

@@ -37,11 +37,11 @@ def choose_context(home: Path, name: str) -> None:
     config.write_text(json.dumps({"currentContext": name}))
 
 
-def test_nothing_said(home: Path) -> None:
+def test_default_endpoint_is_the_docker_socket(home: Path) -> None:
     assert find_endpoint().url == "unix:///var/run/docker.sock"
 
 
-def test_the_current_context_and_its_certificates(home: Path) -> None:
+def test_current_context_gives_endpoint_and_certificates(home: Path) -> None:
     choose_context(home, "lab")
     found = find_endpoint()
     assert (found.url, found.source, found.remote) == ("https://lab.example:2376", "context lab", True)
@@ -58,14 +58,14 @@ def test_environment_beats_context(home: Path, monkeypatch: pytest.MonkeyPatch) 
     assert (found.url, found.source, found.remote, found.tls) == ("tcp://127.0.0.1:2375", "DOCKER_HOST", False, None)
 
 
-def test_a_context_that_is_not_there(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_context_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_context(home, "lab")
     monkeypatch.setenv("DOCKER_CONTEXT", "nowhere")
     with pytest.raises(EngineError, match="'nowhere' does not exist"):
         find_endpoint()
 
 
-def test_certificates_of_the_environment_that_cannot_be_read(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_certificates_are_refused(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
     monkeypatch.setenv("DOCKER_CERT_PATH", str(home / "nothing"))
     with pytest.raises(EngineError, match="certificates for tcp"):
@@ -73,7 +73,7 @@ def test_certificates_of_the_environment_that_cannot_be_read(home: Path, monkeyp
 
 
 @pytest.mark.parametrize(("given", "seconds"), [("", 5), ("20", 20), ("3600", 60)])
-def test_an_engine_is_given_the_time_that_the_environment_names(
+def test_engine_timeout_comes_from_the_environment(
     home: Path, monkeypatch: pytest.MonkeyPatch, given: str, seconds: float
 ) -> None:
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", given)
@@ -81,7 +81,7 @@ def test_an_engine_is_given_the_time_that_the_environment_names(
 
 
 @pytest.mark.parametrize("given", ["0", "soon", "1.5", "-3"])
-def test_a_time_that_is_none_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch, given: str) -> None:
+def test_invalid_timeout_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch, given: str) -> None:
     monkeypatch.setenv("DOCKER_CLIENT_TIMEOUT", given)
     with pytest.raises(EngineError, match="DOCKER_CLIENT_TIMEOUT must be a whole number of seconds"):
         find_endpoint()
@@ -107,6 +107,6 @@ def test_several_engines_are_named_by_their_hosts(home: Path) -> None:
         ("a=none", "'none' does not"),
     ],
 )
-def test_engines_that_cannot_be_told_apart_or_found(home: Path, address: str, why: str) -> None:
+def test_ambiguous_or_unknown_engines_are_refused(home: Path, address: str, why: str) -> None:
     with pytest.raises(EngineError, match=why):
         find_endpoints(address)

@@ -97,7 +97,7 @@ async def test_an_engine_behind_ssh_is_used_like_any_other(url: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_host_that_lets_nobody_in_is_one_line(url: str, tmp_path: Path) -> None:
+async def test_failed_ssh_login_is_a_one_line_error(url: str, tmp_path: Path) -> None:
     (tmp_path / "authorized").write_text("")
     engine = Engine(find_endpoint(url), deadline_s=10)
     try:

@@ -64,7 +64,7 @@ def choose_context(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("bundle", ["", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"])
-async def test_the_context_s_own_ca_counts_whatever_the_environment_names(
+async def test_context_ca_overrides_the_environment(
     pki: Path, socket_path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bundle: str
 ) -> None:
     if bundle:
@@ -110,7 +110,7 @@ async def test_another_ca_is_an_error_that_says_so(
             await engine.close()
 
 
-async def test_an_engine_in_the_clear_where_tls_is_meant(
+async def test_plain_engine_is_refused_where_tls_is_expected(
     pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def answer_in_clear(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

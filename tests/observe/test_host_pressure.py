@@ -32,7 +32,7 @@ async def read_pressure(
     return seen
 
 
-async def test_pressure_and_stolen_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pressure_and_stolen_time_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     some = "some avg10=37.25 avg60=1.00 avg300=0.10 total=123\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
     first, second = "cpu  100 0 0 900 0 0 0 0 0 0\n", "cpu  150 0 0 930 0 0 0 20 0 0\n"
     seen = await read_pressure(tmp_path, monkeypatch, some, first, second)
@@ -42,7 +42,7 @@ async def test_pressure_and_stolen_time(tmp_path: Path, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("pressure", [None, "", "some avg10=much\n"])
-async def test_what_the_system_does_not_tell_is_left_out(
+async def test_unavailable_figures_are_left_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pressure: str | None
 ) -> None:
     (seen,) = await read_pressure(tmp_path, monkeypatch, pressure)

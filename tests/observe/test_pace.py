@@ -36,7 +36,7 @@ def test_polls_a_second_are_bounded(number: int, share: float) -> None:
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 
 
-def test_who_does_not_answer_is_asked_at_the_full_pace_unless_many_do_not() -> None:
+def test_silent_store_is_polled_at_full_rate_unless_many_are_silent() -> None:
     pace = Pace(lambda: 1000)
     pace.note_response("tikv1", SILENT_ANSWER)
     assert (pace.get_share("tikv1"), pace.get_share("tikv2") > 40) == (1, True)
@@ -50,7 +50,7 @@ def test_who_does_not_answer_is_asked_at_the_full_pace_unless_many_do_not() -> N
 @pytest.mark.parametrize(
     "sign", [SILENT_ANSWER, {"status": 503, "rtt_ms": 1.0}, {"status": 200, "rtt_ms": SLOW_ANSWER_MS}]
 )
-def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str, object]) -> None:
+def test_two_probes_alternate_until_a_response_is_missing_or_slow(sign: dict[str, object]) -> None:
     pace = Pace(lambda: 3)
     assert pace.poll_rate is PollRate.FULL  # nothing is known yet
     for n in range(3 * LEARNING_ANSWERS):
@@ -65,7 +65,7 @@ def test_two_ways_take_turns_until_one_answer_is_missing_or_slow(sign: dict[str,
     assert pace.poll_rate is PollRate.CALM
 
 
-def test_a_failure_that_is_no_news_any_more_costs_half_the_polls() -> None:
+def test_known_failure_halves_the_polls() -> None:
     pace = Pace(lambda: 3)
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", SILENT_ANSWER if n % 3 == 1 else HEALTHY_ANSWER)
@@ -84,7 +84,7 @@ def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
     assert pace.poll_rate is PollRate.FULL
 
 
-def test_a_calm_cluster_at_which_nobody_does_anything_is_asked_half_as_often() -> None:
+def test_calm_cluster_is_polled_half_as_often_while_the_operator_is_idle() -> None:
     pace = Pace(lambda: 3)
     pace.set_operator_idle(True)
     assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
@@ -109,7 +109,7 @@ def test_a_slow_answer_is_known_though_the_first_of_all_was_slower() -> None:
     assert pace.poll_rate is PollRate.FULL
 
 
-async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> None:
+async def test_operator_input_wakes_idle_pollers() -> None:
     pace, clock, requested = Pace(lambda: 3), Clock(), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
@@ -130,7 +130,7 @@ async def test_whoever_rests_is_asked_as_soon_as_somebody_does_something() -> No
     beat.cancel()
 
 
-def test_alone() -> None:
+def test_fixed_pace_has_full_share_and_no_delay() -> None:
     assert (FIXED_PACE.get_share(), FIXED_PACE.choose_first_delay(PORT)) == (1.0, 0.0)
 
 
@@ -142,7 +142,7 @@ def test_alone() -> None:
         ("tikv1", SILENT_ANSWER, PollRate.FULL),
     ],
 )
-def test_an_answer_that_waits_for_the_metrics_is_no_news(
+def test_response_delayed_by_a_scrape_does_not_raise_the_rate(
     name: str, answer: dict[str, object], poll_rate: PollRate
 ) -> None:
     pace = Pace(lambda: 3)
@@ -153,7 +153,7 @@ def test_an_answer_that_waits_for_the_metrics_is_no_news(
     assert pace.poll_rate is poll_rate
 
 
-def test_in_a_crowd_only_a_missing_answer_is_news() -> None:
+def test_large_cluster_raises_the_rate_only_for_a_missing_response() -> None:
     pace = Pace(lambda: 3, lambda: True)
     for answer in [*[HEALTHY_ANSWER] * 3 * LEARNING_ANSWERS, {"status": 200, "rtt_ms": 300.0}]:
         pace.note_response("pd0", answer)

@@ -22,14 +22,14 @@ def build_engine(refusals: list[str], calls: list[str]) -> Engine:
     return engine
 
 
-async def test_a_freeze_that_was_given_up_is_tried_again() -> None:
+async def test_abandoned_pause_is_retried() -> None:
     calls: list[str] = []
     await build_engine([GIVEN_UP, GIVEN_UP], calls).pause("c")
     assert calls == ["pause c"] * 3
 
 
 @pytest.mark.parametrize(("refusals", "tries"), [([GIVEN_UP] * 9, 3), (["No such container: c"], 1)])
-async def test_it_is_not_tried_forever_nor_after_another_refusal(refusals: list[str], tries: int) -> None:
+async def test_pause_retries_are_bounded_and_stop_at_other_refusals(refusals: list[str], tries: int) -> None:
     calls: list[str] = []
     with pytest.raises(EngineError, match=refusals[0][:20]):
         await build_engine(refusals, calls).pause("c")

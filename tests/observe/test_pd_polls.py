@@ -15,7 +15,7 @@ from tests.tikv.test_pd_client import build_http_response, serve_handler
 
 
 @pytest.mark.parametrize(("listed", "expected"), [(LONG_LIST_ITEMS, 2), (12, LONG_LIST_FACTOR + 1)])
-async def test_a_long_list_is_seldom_asked_for(listed: int, expected: int) -> None:
+async def test_long_list_is_polled_seldom(listed: int, expected: int) -> None:
     """PD builds the whole list for its count, so that a million regions every few seconds would be a load."""
     requested: Counter[str] = Counter()
     enough = asyncio.Event()

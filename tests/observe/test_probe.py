@@ -69,26 +69,26 @@ async def answer_nonsense(_: asyncio.StreamReader, writer: asyncio.StreamWriter)
         (answer_nonsense, Reach.UNKNOWN),
     ],
 )
-async def test_how_a_request_ends(handler: Handler, reach: Reach) -> None:
+async def test_request_outcome_maps_to_its_reach(handler: Handler, reach: Reach) -> None:
     async with run_server(handler) as url:
         data = await probe.get(url, "/status", 0.3)
     assert HttpResponse.parse(data).reach is reach
     assert data["rtt_ms"] >= 0
 
 
-async def test_nobody_there_is_refused() -> None:
+async def test_closed_port_is_refused() -> None:
     with reserve_port() as port:
         data = await probe.get(f"http://127.0.0.1:{port}", "/status", 1.0)
     assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
-async def test_a_name_that_is_gone_is_refused() -> None:
+async def test_unresolvable_name_is_refused() -> None:
     data = await probe.get("http://no-such-host.invalid:80", "/status", 5.0)
     assert HttpResponse.parse(data).reach is Reach.REFUSED
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:99999", "http://127.0.0.1:x", "http://[::1"])
-async def test_what_is_no_address_is_an_answer_too(url: str) -> None:
+async def test_invalid_address_has_unknown_reach(url: str) -> None:
     assert HttpResponse.parse(await probe.get(url, "/status", 1.0)).reach is Reach.UNKNOWN
 
 
@@ -111,7 +111,7 @@ async def test_a_lost_syn_is_unreachable() -> None:
     assert HttpResponse.parse(data).reach is Reach.UNREACHABLE
 
 
-async def test_an_idle_connection_tells_when_the_other_side_ends_it() -> None:
+async def test_idle_connection_reports_its_close() -> None:
     ends = asyncio.Event()
 
     async def hold(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

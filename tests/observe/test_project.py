@@ -36,14 +36,14 @@ def list_names(*boxes: InstanceFacts, mapping: ComponentMap = NO_MAP) -> list[tu
     return [(b.service, b.role) for b in name_components(boxes, mapping)]
 
 
-def test_one_container_a_service_is_called_as_its_service() -> None:
+def test_single_container_is_named_after_its_service() -> None:
     assert list_names(build_container("lab-tikv0-1", "tikv0"), build_container("lab-pd0-1", "pd0")) == [
         ("pd0", Role.PD),
         ("tikv0", Role.STORE),
     ]
 
 
-async def test_what_compose_run_left_is_no_component() -> None:
+async def test_compose_run_leftover_is_no_component() -> None:
     """It has the labels of its service, and must not take its name."""
 
     class Listed:
@@ -61,12 +61,12 @@ def test_a_scaled_service_has_as_many_components() -> None:
     assert list_names(*scaled) == [(f"tikv-{n}", Role.STORE) for n in (1, 2, 3)]
 
 
-def test_numbers_that_repeat_do_not_name_anybody() -> None:
+def test_duplicate_replica_numbers_are_not_used_as_names() -> None:
     scaled = [build_container(f"lab-tikv{n}-1", "tikv", number="1") for n in range(3)]
     assert list_names(*scaled) == [(f"tikv{n}", Role.STORE) for n in range(3)]
 
 
-def test_names_that_say_nothing_are_kept_whole() -> None:
+def test_uninformative_names_are_kept_whole() -> None:
     assert list_names(build_container("alpha", "tikv"), build_container("beta", "tikv")) == [
         ("alpha", Role.STORE),
         ("beta", Role.STORE),
@@ -83,27 +83,27 @@ def test_names_that_say_nothing_are_kept_whole() -> None:
         ("grafana", "grafana/grafana", {}, Role.OTHER),
     ],
 )
-def test_a_role_by_what_runs_where_the_name_says_nothing(
+def test_role_comes_from_the_program_if_the_name_has_none(
     service: str | None, image: str, config: dict[str, Any], role: Role
 ) -> None:
     assert list_names(build_container("x", service, image=image, **config)) == [(service or "x", role)]
 
 
-def test_the_settings_have_the_last_word() -> None:
+def test_settings_override_role_and_address() -> None:
     mapping = ComponentMap({"blob": "store"}, {"10.9.9.9:20160": "blob"})
     (mapped,) = name_components([build_container("lab-blob-1", "blob")], mapping)
     assert mapped.role is Role.STORE
     assert "10.9.9.9:20160" in mapped.addresses
 
 
-def test_what_a_container_is_reached_at() -> None:
+def test_container_addresses_include_names_and_ips() -> None:
     command = ["--advertise-addr=db.local:20160", "--status-addr=0.0.0.0:20180"]
     reached = build_container("lab-tikv0-1", "tikv0", Cmd=["/tikv-server", *command]).addresses
     assert {"tikv0", "lab-tikv0-1", "172.18.0.9", "db.local:20160"} <= set(reached)
     assert "0.0.0.0:20180" not in reached
 
 
-def test_a_container_in_its_host_s_network() -> None:
+def test_host_network_container_uses_its_command_line_addresses() -> None:
     """It publishes no port: it uses the host's ports, at the addresses in its command line."""
     inspected = {
         "Id": "1" * 64, "Name": "/pd-a", "HostConfig": {"NetworkMode": "host"},
@@ -117,7 +117,7 @@ def test_a_container_in_its_host_s_network() -> None:
 
 
 @pytest.mark.parametrize("address", ["", "invalid IP", None, "<nil>"])
-def test_an_address_that_is_none(address: object) -> None:
+def test_invalid_address_is_ignored(address: object) -> None:
     inspected = {"Name": "/x", "NetworkSettings": {"Networks": {"n": {"IPAddress": address, "Gateway": address}}}}
     assert parse_container(inspected, LOCAL_ENGINE).own_addresses == ()
 

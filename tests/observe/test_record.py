@@ -36,7 +36,7 @@ json_data = st.recursive(
 @pytest.mark.thorough
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.integers(0, 10**6), json_data), min_size=1, max_size=20))
-def test_what_is_written_is_read_back(tmp_path_factory: pytest.TempPathFactory, rows: list[tuple[int, Any]]) -> None:
+def test_record_survives_the_round_trip(tmp_path_factory: pytest.TempPathFactory, rows: list[tuple[int, Any]]) -> None:
     path = tmp_path_factory.mktemp("r") / "a.jsonl"
     given_ = sorted((observe(t / 1000, d) for t, d in rows), key=lambda o: o.t)
     writer = RecordWriter(path, {"started_at": "2026-01-01T00:00:00Z"})
@@ -82,7 +82,7 @@ def test_a_record_is_bounded_and_keeps_its_newest_parts(tmp_path: Path) -> None:
         (b'{"t":1e9,"src":"a","kind":"b"}', "not a valid time"),
     ],
 )
-def test_a_bad_file_is_one_line(tmp_path: Path, content: bytes, said: str) -> None:
+def test_bad_file_is_a_one_line_error(tmp_path: Path, content: bytes, said: str) -> None:
     path = tmp_path / "x.jsonl"
     path.write_bytes(content)
     with pytest.raises(RecordError) as error:
@@ -93,7 +93,7 @@ def test_a_bad_file_is_one_line(tmp_path: Path, content: bytes, said: str) -> No
 
 
 @pytest.mark.parametrize("name", ["nowhere.jsonl", ".", "/dev/zero"])
-def test_a_file_that_is_none_is_one_line(tmp_path: Path, name: str) -> None:
+def test_unreadable_path_is_a_one_line_error(tmp_path: Path, name: str) -> None:
     with pytest.raises(RecordError, match=str(tmp_path / name)):
         read_record(tmp_path / name)
 
@@ -114,7 +114,7 @@ def test_bad_lines_are_counted_and_the_rest_is_read(tmp_path: Path) -> None:
     assert record.skipped[0].startswith("line 2")
 
 
-def test_a_cut_compressed_record_gives_what_was_before_the_cut(tmp_path: Path) -> None:
+def test_truncated_compressed_record_is_read_up_to_the_cut(tmp_path: Path) -> None:
     whole = (RECORDS / "steady.jsonl.gz").read_bytes()
     path = tmp_path / "cut.jsonl.gz"
     path.write_bytes(whole[: len(whole) // 2])
@@ -123,7 +123,7 @@ def test_a_cut_compressed_record_gives_what_was_before_the_cut(tmp_path: Path) -
     assert record.bad_lines >= 1
 
 
-def test_a_damaged_compressed_record_gives_what_was_before_the_damage(tmp_path: Path) -> None:
+def test_damaged_compressed_record_is_read_up_to_the_damage(tmp_path: Path) -> None:
     whole = bytearray((RECORDS / "steady.jsonl.gz").read_bytes())
     whole[len(whole) // 2 :] = b"\xff" * (len(whole) // 2)
     path = tmp_path / "damaged.jsonl.gz"
@@ -141,7 +141,7 @@ def test_a_damaged_compressed_record_gives_what_was_before_the_damage(tmp_path: 
         ("MAX_SOURCES", 5, "more than 5 sources"),
     ],
 )
-def test_a_record_beyond_what_can_be_held_is_read_up_to_there(
+def test_oversized_record_is_read_up_to_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, value: object, said: str
 ) -> None:
     path = tmp_path / "x.jsonl"

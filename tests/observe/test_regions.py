@@ -55,7 +55,7 @@ def test_only_a_flow_that_stands_out_is_hot(flows: tuple[int, ...], hot: list[in
     ],
     ids=["election", "new replica", "nothing", "at an unknown time"],
 )
-def test_a_change_between_two_lists(second: Observation, change: RegionChange | None) -> None:
+def test_change_between_two_lists_is_recorded(second: Observation, change: RegionChange | None) -> None:
     assert fold_all([build_list(1), second]).region_list.regions[0].change == change
 
 
@@ -74,7 +74,7 @@ async def test_a_failure_keeps_the_last_list() -> None:
     assert (len(listed.regions), listed.error) == (1, "pd0: ConnectError")
 
 
-async def test_of_thousands_the_troubled_ones_are_listed() -> None:
+async def test_unhealthy_regions_are_listed_among_thousands() -> None:
     def build_region(n: int, **fields: Any) -> dict[str, Any]:
         return {"id": n, "peers": [{"store_id": s} for s in (1, 2, 3)], "leader": {"store_id": 1}, **fields}
 

@@ -14,7 +14,7 @@ from console.observe.pace import LEARNING_ANSWERS, Pace, PollRate, RequestQueue
 HEALTHY_ANSWER, SILENT_ANSWER = {"status": 200, "rtt_ms": 1.2}, {"error": "ReadTimeout", "rtt_ms": 500.0}
 
 
-async def test_the_next_poll_waits_for_the_answer_before_it() -> None:
+async def test_next_poll_waits_for_the_previous_response() -> None:
     turns, under_way, most = RequestQueue(), 0, 0
 
     async def send_request() -> None:
@@ -31,7 +31,7 @@ async def test_the_next_poll_waits_for_the_answer_before_it() -> None:
     assert (under_way, most) == (0, 1)
 
 
-def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -> None:
+def test_polls_run_in_due_order_and_never_early() -> None:
     queue, asked_at_ms = RequestQueue(), list[int]()
 
     async def send_request(start: float, late_ms: int) -> None:
@@ -48,7 +48,7 @@ def test_they_are_asked_in_the_order_in_which_they_are_due_and_nobody_before() -
     assert asked_at_ms == [5, 20, 40, 60]
 
 
-async def test_who_is_silent_or_gives_up_keeps_nobody_waiting() -> None:
+async def test_silent_or_cancelled_poll_blocks_no_other() -> None:
     turns = RequestQueue()
     assert await turns.wait_for_turn(0.0) is not None  # this turn never ends
     given_up = asyncio.create_task(turns.wait_for_turn(0.0))
@@ -84,7 +84,7 @@ async def test_a_poll_that_fails_gives_its_turn_back() -> None:
 
 
 @pytest.mark.parametrize("sign", [lambda pace: pace.note_response("tikv1", SILENT_ANSWER), Pace.resume_full_pace])
-async def test_the_first_bad_answer_and_news_rouse_who_rests(sign: Callable[[Pace], None]) -> None:
+async def test_first_bad_response_and_events_wake_idle_pollers(sign: Callable[[Pace], None]) -> None:
     pace, requested = Pace(lambda: 3), asyncio.Queue[None]()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)

@@ -11,7 +11,7 @@ from console.observe.tikv import ServerProbe
 from .test_probe import answer_ok, run_server
 
 
-async def test_a_relaxed_probe_says_how_often_it_is_to_be_heard() -> None:
+async def test_relaxed_probe_reports_its_period() -> None:
     """With the usual period of a quarter second, the probe would count as stale, and every fault would be refused."""
     reported: list[Observation] = []
     clock, pace = Clock(), Pace(lambda: 3)

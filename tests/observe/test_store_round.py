@@ -28,7 +28,7 @@ class NotedProbe:
         self.requested.put_nowait(f"{self.name} metrics")
 
 
-async def test_suspects_are_asked_at_each_beat_and_the_others_once_in_a_round() -> None:
+async def test_suspects_are_polled_each_beat_and_the_others_once_a_round() -> None:
     beats, queue, pace = 10, asyncio.Queue[str](), Pace(lambda: 3)
     urls = {f"tikv{n}": "" for n in range(beats * STORES_PER_BEAT)}
     pace.note_response("tikv7", {"error": "ReadTimeout"})

@@ -26,7 +26,7 @@ tikv_raftstore_slow_score{type="raft"} 1 1795180000000
 """
 
 
-def test_only_what_is_wanted() -> None:
+def test_only_wanted_metrics_are_kept() -> None:
     assert reduce_metrics(METRICS_PAGE) == {
         "grpc_le/0.5": 9.0,
         "grpc_s": 3.5,
@@ -53,7 +53,7 @@ def test_the_slow_score_of_versions_before_8_5_has_no_label() -> None:
     assert reduce_metrics('tikv_raftstore_slow_score{type="network"} 9') == {}
 
 
-def test_the_simulated_page_has_all_that_tells_faults_apart() -> None:
+def test_simulated_page_has_all_metrics_that_distinguish_faults() -> None:
     world = World(ClusterSpec())
     world.advance(30)
     world.update_counters()

@@ -61,7 +61,7 @@ async def revert(session: Session) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("workload", "share"), [("a", 0.5), ("b", 0.05), ("c", 0.0)])
-def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str, share: float) -> None:
+def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str, share: float) -> None:
     async def scene(session: Session) -> None:
         world = get_world_lab(session).world
         message = await session.operations.set_load(True, LoadRequest(workload, RATE, is_raw=True))
@@ -88,7 +88,7 @@ def test_it_keeps_its_rate_and_mix_and_leaves_nothing(play: Play, workload: str,
 
 
 @pytest.mark.thorough
-def test_a_stall_is_a_hole_and_is_not_made_up_for(play: Play) -> None:
+def test_stall_is_not_followed_by_a_catch_up(play: Play) -> None:
     async def scene(session: Session) -> None:
         await session.own_load.start(RAW_LOAD)
         await asyncio.sleep(10)
@@ -105,7 +105,7 @@ def test_a_stall_is_a_hole_and_is_not_made_up_for(play: Play) -> None:
 
 
 @pytest.mark.thorough
-def test_starting_and_stopping_it_is_no_incident_and_pausing_it_is_named(play: Play) -> None:
+def test_load_start_and_stop_are_no_incident_and_its_pause_is_named(play: Play) -> None:
     async def scene(session: Session) -> None:
         await session.own_load.start(RAW_LOAD)
         await asyncio.sleep(10)
@@ -161,7 +161,7 @@ def test_a_second_client_adds_requests_that_are_not_in_its_figures(play: Play, k
 @pytest.mark.parametrize(
     ("obstacle", "reason"), [("", "`:load raw`"), ("tidb", "a TiDB has registered"), ("label", "chaos-console.allow")]
 )
-def test_it_writes_nothing_without_consent(play: Play, obstacle: str, reason: str) -> None:
+def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: str) -> None:
     async def scene(session: Session) -> None:
         world = get_world_lab(session).world
         if obstacle == "tidb":
@@ -175,7 +175,7 @@ def test_it_writes_nothing_without_consent(play: Play, obstacle: str, reason: st
 
 
 @pytest.mark.thorough
-def test_beside_a_tidb_it_goes_through_sql(
+def test_load_uses_sql_beside_a_tidb(
     play: Play,
     server: SqlStandIn,  # noqa: F811
     monkeypatch: pytest.MonkeyPatch,
@@ -237,7 +237,7 @@ def test_a_record_folds_to_intervals_and_outlasts_a_list_of_containers(tick: Any
     assert cluster.instances["load"].state == "running"
 
 
-def test_the_words_of_a_request() -> None:
+def test_load_request_is_parsed() -> None:
     assert parse_load_request("500 raw B") == LoadRequest("b", 500, is_raw=True)
     for wrong in ("d", "0", "10001", "-5", "²"):
         with pytest.raises(ValueError, match="rate"):

@@ -52,7 +52,7 @@ def test_the_command_prints_its_seconds_and_leaves_no_key(server: SimServer) -> 
 
 
 @pytest.mark.parametrize("is_load_killed", [False, True])
-async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
+async def test_another_console_sees_the_load_and_no_key_is_left_after_a_sigkill(
     server: SimServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_load_killed: bool
 ) -> None:
     relax_deadlines(monkeypatch.setattr)
@@ -83,7 +83,7 @@ async def test_another_console_hears_it_and_no_key_is_left_after_a_sigkill(
     assert (count_keys(server), list_journal(tmp_path)) == (0, [])
 
 
-async def test_a_platform_without_faults_of_clients_has_them_while_it_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_client_faults_are_available_while_the_own_load_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     def is_offered() -> bool:
         return any(each.fault.kind == "client-paused" and each.availability.ok for each in session.view().faults)
 

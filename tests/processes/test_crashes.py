@@ -75,7 +75,7 @@ async def test_a_panic_of_go_is_in_the_standard_error(servers: StandIns, has_pan
 
 
 @pytest.mark.thorough
-async def test_a_crash_before_the_session_is_told(servers: StandIns) -> None:
+async def test_crash_before_the_session_is_reported(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}"):
         pass
@@ -145,7 +145,7 @@ async def test_a_death_by_sigabrt_is_a_crash(servers: StandIns) -> None:
             assert "SIGABRT" in (await list_summaries(session))[0]
 
 
-async def test_more_than_one_answer_of_a_host_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_long_remote_log_is_read_in_pages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_files, "PAGE_BYTES", 4)
     (tmp_path / "log").write_text("0123456789\nabc")
     assert (await log_files.read_remote_end(Shell(), str(tmp_path / "log"), 1, 99)).text == "123456789\nabc"

@@ -46,7 +46,7 @@ async def test_syncs_wait_while_the_process_answers_and_an_ended_store_returns(s
 
 
 @pytest.mark.thorough
-async def test_it_ends_without_the_console(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_disk_hang_ends_without_the_console(servers: StandIns, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(held_fault, "TIMER_MARGIN_S", 0)
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)

@@ -73,7 +73,7 @@ async def test_a_member_has_the_number_that_pd_gives_it(servers: StandIns) -> No
     assert list(await list_servers(servers)) == ["pd2"]
 
 
-async def test_servers_are_asked_where_they_listen_and_joined_by_what_they_advertise(servers: StandIns) -> None:
+async def test_servers_are_probed_at_listen_addresses_and_joined_by_advertised_ones(servers: StandIns) -> None:
     servers.advertised = {name: f"127.0.0.9:{servers.reserve_port()}" for name in servers.address}
     servers.update_pd()
     servers.start()
@@ -143,7 +143,7 @@ async def test_a_store_whose_configuration_is_gone_is_known_by_its_port(servers:
     assert [facts.id for facts in listed.values() if facts.pid == store.pid] == [f"store@{servers.address['tikv1']}"]
 
 
-async def test_a_member_is_asked_at_the_address_that_it_has_bound(servers: StandIns) -> None:
+async def test_member_is_probed_at_its_bound_address(servers: StandIns) -> None:
     port = servers.address["pd0"].partition(":")[2]
     servers.address["pd0"] = servers.status["pd0"] = f"127.0.0.7:{port}"
     servers.update_pd()

@@ -37,7 +37,7 @@ async def test_a_killed_store_is_named_and_started_again_without_its_secrets(ser
 
 
 @pytest.mark.thorough
-async def test_a_pause_and_a_stop_are_told_apart(servers: StandIns) -> None:
+async def test_pause_and_stop_are_distinguished(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         await inject(session, "pause", "tikv0")
@@ -77,7 +77,7 @@ def test_allow_asks_and_is_audited(servers: StandIns, capsys: pytest.CaptureFixt
     assert all(word in printed for word in ('"allow"', '"revoke"', servers.id))
 
 
-async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) -> None:
+async def test_process_with_a_reused_pid_gets_no_signal(servers: StandIns) -> None:
     servers.start()
     lab = await find_local_lab(servers.id, NO_TLS)
     store = (await lab.list_instances())[-1]
@@ -98,7 +98,7 @@ async def test_a_process_with_a_used_number_gets_no_signal(servers: StandIns) ->
 
 
 @pytest.mark.thorough
-async def test_what_the_console_started_ends_with_the_playground(servers: StandIns) -> None:
+async def test_restarted_server_ends_with_the_playground(servers: StandIns) -> None:
     playground = servers.start_playground("tiup-playground")
     async with open_console(f"local://{servers.id}") as session:
         assert session.view().project == "lab"
@@ -135,7 +135,7 @@ def test_the_first_lines_of_the_manual_work_twice(servers: StandIns) -> None:
 
 
 @pytest.mark.thorough
-def test_the_watchdog_starts_what_a_killed_console_had_killed(servers: StandIns) -> None:
+def test_watchdog_restarts_the_server_that_a_killed_console_had_killed(servers: StandIns) -> None:
     servers.start()
     assert run(["allow", "--local", servers.id, "--yes"]) == 0
     words = ("inject", "kill", "tikv2", "--local", servers.id, "--watch", "--allow-quorum-loss")

@@ -48,7 +48,7 @@ async def list_cut_links(servers: StandIns, links: tuple[tuple[str, str], ...] =
         ("cut-between", "tikv0~tikv1", {("tikv0", "tikv1"), ("tikv1", "tikv0")}),
     ],
 )
-async def test_a_cut_parts_just_its_servers(servers: StandIns, kind: str, target: str, cut: set) -> None:
+async def test_partition_isolates_only_its_servers(servers: StandIns, kind: str, target: str, cut: set) -> None:
     servers.start()
     groups, urls = read_groups(servers), [f"http://{address}/status" for address in servers.address.values()]
     with httpx.Client(trust_env=False, timeout=30) as bystander:
@@ -64,7 +64,7 @@ async def test_a_cut_parts_just_its_servers(servers: StandIns, kind: str, target
 
 
 @pytest.mark.thorough
-async def test_a_delay_is_of_one_process(servers: StandIns) -> None:
+async def test_delay_affects_one_process(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         await inject(session, "latency", "tikv0", delay=1500)  # longer than a stand-in waits

@@ -95,7 +95,7 @@ def write_file(record: ScratchRecord, name: str) -> Path:
 
 
 @pytest.mark.thorough
-def test_a_lab_comes_up_is_found_and_goes(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
     settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3"]
     assert run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings]) == 0
     record = find_running_record()
@@ -189,7 +189,7 @@ def test_down_ends_servers_that_were_started_by_another_path(
 
 @pytest.mark.thorough
 @pytest.mark.skipif(os.geteuid() != 0, reason="it needs root")
-def test_root_ends_the_servers_of_a_user_and_not_those_who_imitate_them(programs: Path) -> None:
+def test_root_ends_the_servers_of_a_user_and_not_their_imitators(programs: Path) -> None:
     record = start_small_lab(programs)
     for path in (get_state_dir(), *get_state_dir().rglob("*")):
         os.chown(path, 4001, 4001)
@@ -218,7 +218,7 @@ def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.thorough
-async def test_nothing_behind_a_link_is_changed(programs: Path, tmp_path: Path) -> None:
+async def test_symlink_targets_are_not_changed(programs: Path, tmp_path: Path) -> None:
     outside = tmp_path / "outside"
     outside.mkdir()
     async with open_scratch(programs) as (session, record):
@@ -250,7 +250,7 @@ def test_a_temporary_lab_goes_with_a_console_that_is_killed(programs: Path) -> N
 
 
 @pytest.mark.thorough
-async def test_each_ruin_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) -> None:
+async def test_each_destructive_fault_has_its_effect_and_ends_in_a_fresh_lab(programs: Path) -> None:
     async with open_scratch(programs) as (session, record):
         preview = await session.operations.preview(InjectionRequest("lying-disk", "tikv0"))
         assert "ALL DATA IS LOST" in preview.undo
@@ -310,7 +310,7 @@ async def test_a_store_that_a_disk_error_has_ended_returns_with_its_data(program
 
 
 @pytest.mark.thorough
-async def test_no_other_cluster_can_be_ruined(servers: StandIns) -> None:
+async def test_other_clusters_refuse_destructive_faults(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}") as session:
         for kind in (kind for kind, fault in FAULTS.items() if fault.needs_scratch):

@@ -206,7 +206,7 @@ async def test_a_server_comes_back_with_all_its_settings(host: SharedHost) -> No
         ("unshare --mount setpriv --reuid={uid}", "a namespace of its own"),
     ],
 )
-async def test_what_cannot_be_given_back_is_refused(host: SharedHost, wrapper: str, reason: str) -> None:
+async def test_fault_that_cannot_be_reverted_is_refused(host: SharedHost, wrapper: str, reason: str) -> None:
     host.start_as(host.owner, "tikv0", *wrapper.format(uid=host.owner.uid).split())
     async with host.open_lab() as lab:
         with pytest.raises(PlatformError, match=f"{reason}.*use pause"):
@@ -216,7 +216,7 @@ async def test_what_cannot_be_given_back_is_refused(host: SharedHost, wrapper: s
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("consent", ["of today", "of an earlier version"])
-async def test_a_stranger_does_not_take_the_place_of_a_killed_server(host: SharedHost, consent: str) -> None:
+async def test_foreign_process_does_not_replace_a_killed_server(host: SharedHost, consent: str) -> None:
     host.start_as(host.owner, "tikv0")
     async with host.open_lab() as lab:
         if consent == "of an earlier version":
@@ -248,7 +248,7 @@ def test_allow_names_the_users_that_it_covers(host: SharedHost, capsys: pytest.C
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["a\\nfile=b", "a\rfile=b", 'a"b', "a#"])
-async def test_the_name_of_a_control_group_is_no_order(host: SharedHost, name: str) -> None:
+async def test_control_group_name_is_never_executed(host: SharedHost, name: str) -> None:
     store = host.start_as(host.owner, "tikv0")
     groups = process_settings.read_settings(store).control_groups
     home = next((group for group in groups if os.access(f"{group}/cpu.cfs_quota_us", os.W_OK)), None)

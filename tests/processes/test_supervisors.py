@@ -76,7 +76,7 @@ async def end_and_revert(servers: StandIns, word: str) -> psutil.Process:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("word", ["kill", "restart"])
-async def test_a_unit_stays_systemds(servers: StandIns, unit: Path, word: str) -> None:
+async def test_restarted_unit_stays_under_systemd(servers: StandIns, unit: Path, word: str) -> None:
     after = await end_and_revert(servers, word)
     assert f"pid={after.pid} " in unit.read_text()
 
@@ -90,7 +90,7 @@ async def test_a_unit_that_systemctl_does_not_reach_is_refused(servers: StandIns
 @pytest.mark.thorough
 @pytest.mark.parametrize("word", ["kill", "stop"])
 @pytest.mark.parametrize("program", ["runsv", "supervisord"])
-async def test_a_server_stays_its_supervisors(servers: StandIns, program: str, word: str) -> None:
+async def test_restarted_server_stays_under_its_supervisor(servers: StandIns, program: str, word: str) -> None:
     if not shutil.which(program):
         pytest.skip(f"it needs {program}")
     folder = servers.folder["tikv0"]
@@ -132,7 +132,7 @@ async def find_refusal(servers: StandIns) -> str:
         ('echo >made.toml; "$@" --config made.toml & rm made.toml; wait', "cannot read made.toml any more"),
     ],
 )
-async def test_an_end_without_a_way_back_is_refused(servers: StandIns, script: str, reason: str) -> None:
+async def test_kill_without_a_revert_is_refused(servers: StandIns, script: str, reason: str) -> None:
     servers.start("pd0", "tikv1", "tikv2")
     with subprocess.Popen(
         ["sh", "-c", script, "sh", *servers.build_command("tikv0")], cwd=servers.folder["tikv0"]

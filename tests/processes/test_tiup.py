@@ -171,7 +171,7 @@ async def test_an_open_console_follows_a_scale_out_and_a_scale_in(hosts: StandIn
 
 
 @pytest.mark.thorough
-async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_again(
+async def test_tombstone_store_is_left_out_until_its_address_is_reused(
     hosts: StandIns, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(membership, "DEPARTURE_PERIOD_S", 0)
@@ -186,7 +186,7 @@ async def test_a_store_that_pd_has_buried_is_left_out_until_its_address_is_used_
 
 
 @pytest.mark.thorough
-async def test_a_server_is_asked_at_the_address_that_this_machine_reaches(hosts: StandIns) -> None:
+async def test_server_is_probed_at_the_address_that_this_machine_reaches(hosts: StandIns) -> None:
     with edit_topology() as topology:
         row = topology["tikv_servers"][0]
         row |= {"manage_host": row["host"], "host": "127.0.0.5", "advertise_addr": "db1.example:7"}
@@ -206,7 +206,7 @@ async def test_a_server_is_asked_at_the_address_that_this_machine_reaches(hosts:
         (["pd-1", "pd1"], ["pd0", "pd1"]),
     ],
 )
-def test_no_name_means_another_member_than_it_does_to_pd(
+def test_member_names_never_conflict_with_those_of_pd(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, in_pd: list[str], names: list[str]
 ) -> None:
     rows = [{"host": f"db{number}", "name": name} for number, name in enumerate(in_pd)]

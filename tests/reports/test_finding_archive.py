@@ -26,7 +26,7 @@ def read_archive(path: Path) -> dict[str, str]:
         return {entry.name.partition("/")[2]: archive.extractfile(entry).read().decode() for entry in archive}
 
 
-async def test_an_archive_has_all_that_repeats_a_run_and_nothing_private(tmp_path: Path) -> None:
+async def test_archive_reproduces_a_run_and_has_nothing_private(tmp_path: Path) -> None:
     run = replace(await run_experiment(FakeWorld(loss=0.9)), versions={"tikv0": "8.5.7"})
     (tmp_path / "report.md").write_text(f"see {tmp_path}/plot.svg")
     (tmp_path / "history-set.jsonl").write_text("{}\n")
@@ -63,5 +63,5 @@ async def test_an_archive_has_all_that_repeats_a_run_and_nothing_private(tmp_pat
     assert repeated.raw == run.experiment.raw
 
 
-def test_one_address_keeps_one_stand_in() -> None:
+def test_address_keeps_one_pseudonym() -> None:
     assert Pseudonyms(()).hide("10.0.0.1:1 10.0.0.2:1 10.0.0.1:2 v8.5.7") == "host-1:1 host-2:1 host-1:2 v8.5.7"

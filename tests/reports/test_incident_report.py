@@ -36,20 +36,22 @@ def build_intervals(*ops: float, seconds: float = 1.0, errors: int = 0) -> list[
     ],
     ids=["nothing felt", "a gap", "slowly back", "within the usual", "lasts"],
 )
-def test_operations_lost(ops: Sequence[float], over: float | None, lost: float, felt: float, lowest: float) -> None:
+def test_lost_operations_are_measured(
+    ops: Sequence[float], over: float | None, lost: float, felt: float, lowest: float
+) -> None:
     found = measure_impact(build_intervals(*ops), 10.0, over)
     assert found is not None
     assert (found.lost, found.reduced_s, found.lowest_ops, found.baseline_ops) == (lost, felt, lowest, 100)
     assert found.outage_s == lost / 100
 
 
-def test_a_client_that_says_nothing_does_nothing() -> None:
+def test_silent_client_counts_as_zero_throughput() -> None:
     before, after = build_intervals(*[100] * 10), build_intervals(*[100] * 20)[15:]
     found = measure_impact([*before, *after], 10.0, 14.0)
     assert found == ClientImpact(100.0, 500.0, 0.0, 5.0, 0)
 
 
-def test_without_a_client_nothing_is_claimed() -> None:
+def test_impact_is_unmeasured_without_a_client() -> None:
     assert measure_impact([], 10.0, 12.0) is None
     assert measure_impact(build_intervals(0, 0, 0, 0), 3.0, 4.0) is None
 
@@ -69,7 +71,7 @@ def to_wall_time(t: float) -> float:
 
 
 @pytest.mark.thorough
-def test_of_a_real_cluster(record: FlightRecord) -> None:
+def test_report_of_a_real_record_names_fault_and_onset(record: FlightRecord) -> None:
     (killed,) = (o for o in record.iterate_source("lab") if o.kind == "inject")
     found = build_incident_report(record, to_wall_time(killed.t), None, ["tikv0", "tikv1", "tikv2"])
     assert found.diagnosis.fault == "kill"
@@ -80,7 +82,7 @@ def test_of_a_real_cluster(record: FlightRecord) -> None:
 
 
 @pytest.mark.thorough
-def test_what_a_record_does_not_show_is_said(record: FlightRecord) -> None:
+def test_gaps_of_a_record_are_reported(record: FlightRecord) -> None:
     with pytest.raises(NotRecordedError, match="the flight record covers another time"):
         build_incident_report(record, to_wall_time(-3600), None, [])
     with pytest.raises(NotRecordedError, match="shows no such incident"):

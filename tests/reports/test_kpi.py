@@ -49,7 +49,7 @@ def map_by_name(rows: list[Kpi]) -> dict[str, Kpi]:
     return {r.name: r for r in rows}
 
 
-def test_without_data_nothing_passes_and_nothing_fails() -> None:
+def test_kpis_without_data_neither_pass_nor_fail() -> None:
     rows = calculate_kpis(0.0, DAY_S, [], [], [])
     assert {r.result for r in rows} == {KpiResult.NO_DATA}
     assert len(rows) == 7
@@ -74,9 +74,7 @@ def test_without_data_nothing_passes_and_nothing_fails() -> None:
     ],
     ids=["once", "twice", "injected", "injected once, and lasts", "from before the window"],
 )
-def test_uptime_is_of_the_time_somebody_watched_and_without_what_was_injected(
-    entries: list[tuple[str, float]], uptime: float
-) -> None:
+def test_uptime_covers_watched_time_and_excludes_injections(entries: list[tuple[str, float]], uptime: float) -> None:
     kept = [(build_ticket(), build_history(*entries))]
     two_consoles = [build_watched_time(), build_watched_time(HOUR_S, DAY_S)]
     rows = map_by_name(calculate_kpis(0.0, 2 * DAY_S, [], kept, two_consoles))
@@ -84,7 +82,7 @@ def test_uptime_is_of_the_time_somebody_watched_and_without_what_was_injected(
     assert rows["uptime tikv2"].value == 100.0
 
 
-def test_what_another_process_injected_is_no_incident() -> None:
+def test_injection_of_another_process_is_no_incident() -> None:
     """Its ticket may have been written by a console that knew nothing of the injection."""
     fault = FaultTime("f1", "kill", "lab", frozenset({"tikv1"}), DAY_S, DAY_S + 60)
     entries = [*build_history(("opened", DAY_S + 2)), TicketEntry(DAY_S + 70, "ann", "over", format_end(68.0, 1234.0))]
@@ -98,7 +96,7 @@ def test_what_another_process_injected_is_no_incident() -> None:
     assert rows["open critical tickets"].value == 0
 
 
-def test_what_is_slow_is_not_down() -> None:
+def test_slowness_is_not_downtime() -> None:
     rows = map_by_name(
         calculate_kpis(
             0.0,
@@ -131,7 +129,7 @@ def test_an_open_critical_ticket_fails() -> None:
     assert map_by_name(calculate_kpis(0.0, DAY_S, [], kept, []))["open critical tickets"].result is KpiResult.FAIL
 
 
-def test_an_hour_without_incident_is_no_day_without_one() -> None:
+def test_unwatched_time_does_not_count_as_free_of_incidents() -> None:
     assert (
         map_by_name(calculate_kpis(0.0, DAY_S, [], [], [build_watched_time(0.0, HOUR_S)]))[
             "mean time between incidents"

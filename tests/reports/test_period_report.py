@@ -22,7 +22,7 @@ def build_run(n: int, status: str, rollback: str = "COMPLETE", why: str = "so it
     return StoredRun(*values, 86400.0 * n, 86400.0 * n + 60, 0.5 * n, 10.0, "/tmp/x", {})
 
 
-def test_counts_findings_and_what_to_do() -> None:
+def test_report_has_counts_findings_and_actions() -> None:
     runs = [
         build_run(1, "HYPOTHESIS_CONFIRMED"),
         build_run(2, "HYPOTHESIS_REJECTED", why="errors <= 1% did not hold: 7%"),
@@ -58,7 +58,9 @@ def test_incidents_are_named_with_cost_cause_and_lesson() -> None:
     assert "2 demos played" in text
 
 
-def test_an_empty_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_period_reports_zero_runs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setenv("CHAOS_CONSOLE_HOME", str(tmp_path))
     assert command(["report", "--from", "2026-01-01", "--to", "2026-01-31"]) == 0
     assert "Experiments run: 0" in capsys.readouterr().out
@@ -67,11 +69,11 @@ def test_an_empty_period(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
 @pytest.mark.parametrize(
     "words", [("--from", "x", "--to", "2026-01-01"), ("--from", "2026-02-01", "--to", "2026-01-01")]
 )
-def test_days_that_are_none(words: tuple[str, ...]) -> None:
+def test_invalid_dates_are_refused(words: tuple[str, ...]) -> None:
     assert command(["report", *words]) == 2
 
 
-def test_the_response_of_people() -> None:
+def test_report_measures_the_response_of_people() -> None:
     """An incident that is still open has no length yet."""
     monday_noon, sunday_noon = (datetime(2026, 1, day, 12).astimezone().timestamp() for day in (5, 11))
     until = sunday_noon + 900

@@ -44,7 +44,7 @@ INCIDENT_REPORT = IncidentReport(
 )  # fmt: skip
 
 
-def test_what_is_known_is_there_and_nobody_is_named() -> None:
+def test_postmortem_has_the_facts_and_names_no_person() -> None:
     text = build_postmortem(PostmortemCase(TICKET, HISTORY, INCIDENT_REPORT))
     for words in (
         "Operations lost: 12,345", "full outage of 12.3 s", "| pd | never |", "PD never detected it",
@@ -57,7 +57,7 @@ def test_what_is_known_is_there_and_nobody_is_named() -> None:
     assert "injected" not in text, "before the reveal nothing is given away"
 
 
-def test_after_the_reveal_it_says_what_had_been_injected() -> None:
+def test_postmortem_names_the_injection_after_the_reveal() -> None:
     text = build_postmortem(PostmortemCase(replace(TICKET, injection="kill on tikv1"), HISTORY, INCIDENT_REPORT))
     assert "It had been injected: kill on tikv1." in text
     assert "kill on tikv1: injected" in text

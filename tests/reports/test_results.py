@@ -81,7 +81,9 @@ def report_run(run: Run, folder: Path, without: tuple[str, ...] = ()) -> tuple[E
         ({"outcome": Outcome.PARTIAL}, "error", "rollback PARTIAL"),
     ],
 )
-def test_every_ending_of_a_run(world: dict[str, Any], problem: str | None, status: str, tmp_path: Path) -> None:
+def test_each_run_outcome_has_its_junit_element(
+    world: dict[str, Any], problem: str | None, status: str, tmp_path: Path
+) -> None:
     run = asyncio.run(run_experiment(FakeWorld(**world)))
     root, page = report_run(run, tmp_path)
     (verdict,) = root.findall(".//testcase[@name='verdict']")
@@ -93,7 +95,7 @@ def test_every_ending_of_a_run(world: dict[str, Any], problem: str | None, statu
     assert not run.outage or run.outage in page.texts
 
 
-def test_text_stays_text(tmp_path: Path) -> None:
+def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
     run, text = asyncio.run(run_experiment(FakeWorld())), f"\x1b[31m\x00\uffff{MARKUP}"
     run = replace(
         run,

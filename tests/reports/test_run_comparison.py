@@ -66,7 +66,7 @@ async def test_single_runs_differ_in_their_outcome_and_no_figure_is_evaluated(tm
 
 
 @pytest.mark.thorough
-def test_an_upgrade_is_evaluated_by_what_lies_beyond_the_noise(
+def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     asyncio.run(store_series(tmp_path, "old", "8.5.5", [10, 12, 14]))
@@ -117,7 +117,7 @@ async def test_a_record_holds_no_reports() -> None:
         await Reports().list_runs()
 
 
-def test_from_the_command_line(
+def test_compare_command_prints_the_table(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async def store_runs() -> tuple[str, str]:
@@ -133,7 +133,7 @@ def test_from_the_command_line(
     assert "no run zzz; `chaos-console experiment runs` lists them" in capsys.readouterr().err
 
 
-async def test_a_run_that_never_ended_and_a_campaign_are_listed_and_told(tmp_path: Path) -> None:
+async def test_unfinished_run_and_campaign_are_listed_and_described(tmp_path: Path) -> None:
     """A run is listed as soon as it has begun, whatever its end."""
     db, good, bad = await store_two_runs(tmp_path)
     place = started_runs.RunLocation("lab", "SIMULATED", "lab1", "console1", "/tmp/flight.jsonl")

@@ -16,7 +16,7 @@ def build_run(verdict: str, week: int) -> StoredRun:
     return StoredRun("r", "N-1", "", "", "", 1, status, "COMPLETE", "", "lab", "LIVE", at, at, None, None, "", {})
 
 
-def test_a_lead_reads_what_changed_and_what_nobody_saw():
+def test_report_shows_changes_and_unwatched_time():
     context = WeekContext(
         [build_run("CONFIRMED", 2), build_run("REJECTED", 3)],
         [WatchedTime("s", "lab", "LIVE", (), 2 * WEEK_S, 3 * WEEK_S)],

@@ -25,7 +25,7 @@ def build_week() -> PeriodFigures:
     return PeriodFigures(0.0, 7 * DAY_S, [], [(build_ticket(1), entries)], [], KPIS)
 
 
-def test_a_letter_has_text_html_and_its_plot() -> None:
+def test_email_has_text_html_and_its_plot() -> None:
     read = email.message_from_bytes(build_letter(build_week(), to="b@example.org").as_bytes(), policy=default)
     assert read["Subject"] == "Resilience, week to 1970-01-07: 1 incident, 1 target missed"
     text, html = read.get_body(("plain",)), read.get_body(("html",))

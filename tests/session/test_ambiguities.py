@@ -23,7 +23,7 @@ def list_due(*steps: tuple[float, DiagnosedIncident], blind: bool = False) -> li
     return [ambiguities.find_due([j], t, blind=blind) is not None for t, j in steps]
 
 
-def test_what_stays_at_odds_is_looked_into_once() -> None:
+def test_lasting_ambiguity_is_tested_once() -> None:
     assert list_due(
         (0, build_diagnosed_incident()),
         (1, build_diagnosed_incident()),
@@ -37,7 +37,7 @@ def test_what_stays_at_odds_is_looked_into_once() -> None:
     ]
 
 
-def test_the_order_of_two_that_are_nearly_as_likely_changes_nothing() -> None:
+def test_swap_of_two_close_hypotheses_changes_nothing() -> None:
     assert list_due(
         (0, build_diagnosed_incident()), (MIN_AMBIGUITY_S, build_diagnosed_incident(CONTRADICTION[::-1]))
     ) == [
@@ -46,7 +46,7 @@ def test_the_order_of_two_that_are_nearly_as_likely_changes_nothing() -> None:
     ]
 
 
-def test_a_doubt_that_was_settled_begins_anew() -> None:
+def test_settled_ambiguity_starts_its_wait_anew() -> None:
     assert (
         list_due(
             (0, build_diagnosed_incident()),
@@ -57,12 +57,12 @@ def test_a_doubt_that_was_settled_begins_anew() -> None:
     )
 
 
-def test_what_only_a_human_can_do_and_what_is_over_is_left_alone() -> None:
+def test_manual_or_ended_ambiguity_is_not_tested() -> None:
     for j in (build_diagnosed_incident(probe=""), build_diagnosed_incident(over=3.0)):
         assert list_due((0, j), (MIN_AMBIGUITY_S, j)) == [False, False]
 
 
-def test_from_the_data_plane_alone_the_engine_is_not_asked() -> None:
+def test_data_plane_mode_does_not_query_the_engine() -> None:
     steps = ((0, build_diagnosed_incident(probe="state")), (MIN_AMBIGUITY_S, build_diagnosed_incident(probe="state")))
     assert list_due(*steps, blind=True) == [False, False]
     assert list_due(*steps) == [False, True]

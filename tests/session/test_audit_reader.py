@@ -14,7 +14,7 @@ from console.storage import Database, audit, watch_log
 from console.storage.watch_log import WatchedTime
 
 
-async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_path: Path) -> None:
+async def test_audit_rows_are_plain_text_with_their_details(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     await audit.append(db, "ann", "inject", {"id": "9f", "kind": "kill", "target": "tikv1"})
     await audit.append(db, "ann", "arm", {"reason": "again\x1b[2J"})
@@ -33,14 +33,14 @@ async def test_rows_are_plain_words_and_what_belongs_to_one_stands_under_it(tmp_
     await db.close()
 
 
-async def test_where_there_is_no_log_to_be_shown_it_says_why() -> None:
+async def test_missing_audit_log_gives_its_reason() -> None:
     reader = AuditReader(why_none="in a drill the audit log is shown after your answer")
     with pytest.raises(UnavailableError, match="in a drill the audit log is shown after your answer"):
         await reader.list_rows()
     assert await reader.verify_chain() == ("", True)
 
 
-async def test_a_figure_has_its_course_over_the_parts_of_the_window(tmp_path: Path) -> None:
+async def test_figure_has_a_series_over_the_window(tmp_path: Path) -> None:
     db, now = await Database.open(tmp_path / "console.db"), time.time()
     await watch_log.record_watched_time(db, WatchedTime("s1", "lab", "LIVE", ("tikv0",), now - 3 * DAY_S, now))
     kpis = await KpiReader(db, "LIVE").list_kpis(14)

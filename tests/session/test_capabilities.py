@@ -42,7 +42,7 @@ async def test_a_session_acts_and_presents_the_demo_that_begins(tmp_path: Path) 
         await session.close("the test is over")
 
 
-async def test_where_only_pd_is_known_nothing_acts(tmp_path: Path) -> None:
+async def test_pd_only_session_is_read_only(tmp_path: Path) -> None:
     session = await open_session(Options(pd=("http://127.0.0.1:9",), record=False, home=tmp_path))
     try:
         assert list_capabilities(session) == (False, False, False)

@@ -61,7 +61,7 @@ WRITERS: dict[str, Callable[[], object]] = {
 
 @pytest.mark.parametrize("name", WRITERS)
 @pytest.mark.parametrize("there", [True, False], ids=["leads somewhere", "dangles"])
-def test_no_link_in_it_is_followed(tmp_path: Path, name: str, there: bool) -> None:
+def test_symlinks_in_the_data_folder_are_not_followed(tmp_path: Path, name: str, there: bool) -> None:
     outside = tmp_path / "outside"
     if there and name in ("records", "backups"):
         outside.mkdir()
@@ -75,7 +75,7 @@ def test_no_link_in_it_is_followed(tmp_path: Path, name: str, there: bool) -> No
     assert not there or (list(outside.iterdir()) == [] if outside.is_dir() else outside.read_text() == "theirs")
 
 
-def test_a_simulation_sweeps_away_its_own_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_removes_only_its_own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A link in the temporary folder may lead to a socket or folder of others, which stays."""
     with tempfile.TemporaryDirectory(dir="/tmp") as short:  # the path of a socket must be short
         temporary, theirs = Path(short, "t"), Path(short, "theirs")

@@ -53,7 +53,7 @@ def test_lanes_measure_from_before_the_call() -> None:
     assert dict(timer.lanes) == {"docker": 10.2, "probe": 10.5, "pd": None, "workload": None}
 
 
-def test_an_incident_of_another_place_or_time_is_not_this_one() -> None:
+def test_incident_of_another_component_or_time_is_ignored() -> None:
     timing = DetectionTiming()
     update(
         timing,
@@ -65,7 +65,7 @@ def test_an_incident_of_another_place_or_time_is_not_this_one() -> None:
     assert all(at is None for _, at in timing.timer.lanes)
 
 
-def test_reverted_and_recovered_are_two_things() -> None:
+def test_revert_and_recovery_are_timed_separately() -> None:
     timing = DetectionTiming()
     update(timing, [build_injection()], [build_incident(10.1, docker=10.2)], None)
     timing.record_removal("x1", 30.0)
@@ -77,7 +77,7 @@ def test_reverted_and_recovered_are_two_things() -> None:
     assert not timer.running
 
 
-def test_who_asks_again_gets_no_later_diagnosis() -> None:
+def test_repeated_diagnosis_keeps_the_first_time() -> None:
     timing, seen = DetectionTiming(), [build_incident(10.1, docker=10.2)]
     update(
         timing,
@@ -105,7 +105,7 @@ def test_a_diagnosis_from_before_the_injection_is_not_timed() -> None:
     assert (timing.timer.zero, timing.timer.first_token, timing.timer.diagnosed) == (20.0, None, None)
 
 
-def test_a_second_fault_where_the_first_has_just_been_is_timed_by_what_was_seen_of_it() -> None:
+def test_second_fault_on_the_same_component_is_timed_by_its_own_findings() -> None:
     """Both faults belong to one incident, which had not ended when the second one began."""
     both = build_incident(10.1, docker=10.2, probe=10.5, pd=25.0)
     docker, probe, pd = both.incident.findings
@@ -119,7 +119,7 @@ def test_a_second_fault_where_the_first_has_just_been_is_timed_by_what_was_seen_
     assert dict(timing.timer.lanes) == {"docker": 40.2, "probe": 41.5, "pd": None, "workload": None}
 
 
-def test_what_is_seen_of_the_way_back_is_not_seen_of_the_fault() -> None:
+def test_findings_of_the_revert_do_not_time_the_fault() -> None:
     timing = DetectionTiming()
     update(timing, [build_injection()], [build_incident(10.1, probe=10.5)], None)
     timing.record_removal("x1", 14.0)
@@ -128,7 +128,7 @@ def test_what_is_seen_of_the_way_back_is_not_seen_of_the_fault() -> None:
     assert {lane for lane, at in timing.timer.lanes if at is not None} == {"probe"}
 
 
-def test_what_nobody_here_did_is_timed_from_its_onset() -> None:
+def test_external_fault_is_timed_from_its_onset() -> None:
     timing = DetectionTiming()
     update(timing, [], [build_incident(7.5, docker=8.0)], None)
     assert timing.timer is not None
@@ -240,7 +240,7 @@ def test_an_injection_without_an_effect_is_not_the_cause_of_a_later_kill() -> No
     assert DetectionTiming().find_causes([replace(build_injection(), kind="duplicate")], [killed]) == {}
 
 
-def test_events_stand_where_they_happened() -> None:
+def test_events_are_sorted_by_time() -> None:
     timeline = Timeline()
     for t, text in ((1.0, "a"), (3.0, "c"), (2.0, "b")):
         timeline.add_event(t, "x", text)
@@ -290,7 +290,7 @@ def test_the_timeline_and_the_timer_mean_the_same_by_pd_noticed() -> None:
     ]
 
 
-def test_nothing_has_recovered_while_its_fault_lasts() -> None:
+def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
     timeline = Timeline()
     timeline.take(Injected(10.0, 10.0, build_injection(), build_injection()))
     timeline.take(IncidentChanged(20.0, IncidentChange.UPDATED, build_incident(10.1, over=20.0).incident))

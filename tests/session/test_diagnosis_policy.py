@@ -62,7 +62,7 @@ def _no_key(monkeypatch: pytest.MonkeyPatch) -> None:
     ("asked", "answered"),
     [("i1", ["i1"]), ("i3", ["i3"]), ("", ["i2"]), ("i9", [])],
 )
-def test_the_one_that_is_meant_else_the_newest_that_lasts(asked: str, answered: list[str]) -> None:
+def test_named_incident_is_diagnosed_else_the_newest_open(asked: str, answered: list[str]) -> None:
     diagnoser = Diagnoser()
     watch = FakePipeline(
         build_diagnosed_incident("i1", "tikv1"),
@@ -96,7 +96,7 @@ def test_a_slow_model_on_an_ended_incident_does_not_hold_up_a_new_one() -> None:
     assert diagnoser.asked == ["i2"]
 
 
-def test_the_worst_that_lasts_is_shown_and_the_next_once_that_is_over() -> None:
+def test_worst_open_incident_is_shown_and_then_the_next() -> None:
     """A newer incident, which is often a minor one, does not replace the most important on the screen."""
     diagnoser, watch = Diagnoser(), FakePipeline(build_diagnosed_incident("i1", "tikv1", severity="critical"))
     follows = create_policy(watch, diagnoser)

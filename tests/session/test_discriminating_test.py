@@ -34,7 +34,7 @@ async def test_state_and_log_come_from_the_engine() -> None:
     assert (await run_test("log")).endswith("Found: one | two")
 
 
-async def test_the_port_is_really_asked() -> None:
+async def test_port_test_sends_a_request() -> None:
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         directory = ComponentAddresses()
@@ -43,7 +43,7 @@ async def test_the_port_is_really_asked() -> None:
     assert "no address of tikv1 is known" in await run_test("port")
 
 
-async def test_metrics_are_those_already_had() -> None:
+async def test_metrics_test_uses_the_last_scrape() -> None:
     metrics = StoreMetrics(0.0, {}, {"append_s": 0.5, "append_n": 10.0, "net_n/4": 10.0})
     cluster = Cluster(t=4.0, stores={"tikv1": Store("tikv1", metrics=metrics)})
     assert "append 50.0 ms" in await run_test("metrics", cluster)
@@ -51,7 +51,7 @@ async def test_metrics_are_those_already_had() -> None:
 
 
 @pytest.mark.parametrize("probe", ["pd", "", "nonsense"])
-async def test_it_always_says_something(probe: str) -> None:
+async def test_deciding_test_always_returns_one_line(probe: str) -> None:
     line = await run_test(probe)
     assert line.startswith("pause of tikv1 or partition of tikv1?")
     assert "\n" not in line

@@ -97,7 +97,7 @@ def build_injection(began_ago: float = 5.0, **more: Any) -> Injection:
     )  # fmt: skip
 
 
-async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here: LocalSession) -> None:
+async def test_foreign_injection_starts_the_timer_and_its_revert_stops_it(here: LocalSession) -> None:
     theirs = build_injection(began_ago=3600.0, state=InjectionState.VERIFIED)
     await here.theirs.begin(replace(theirs, expires_wall=time.time() + 300))
     await here.actor.refresh()
@@ -112,7 +112,7 @@ async def test_another_s_injection_starts_the_timer_and_its_revert_stops_it(here
     assert here.timing.timer == replace(timer, reverted=NOW, ended=NOW, running=False, clients=ClientStats())
 
 
-async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:
+async def test_foreign_injection_and_its_revert_are_in_the_flight_record(here: LocalSession) -> None:
     theirs = build_injection(state=InjectionState.APPLIED)
     await here.theirs.begin(theirs)
     await here.actor.refresh()
@@ -130,7 +130,7 @@ async def test_another_s_injection_and_its_revert_are_in_the_flight_record(here:
     assert all(o.data["kind"] == "kill" and o.data["target"] == "tikv1" for o in seen)
 
 
-async def test_it_stands_where_it_was_begun(here: LocalSession) -> None:
+async def test_foreign_injection_is_dated_from_its_start(here: LocalSession) -> None:
     """The fault is dated from its begin, not from its discovery up to a beat later."""
     await here.theirs.begin(build_injection(began_ago=5.0))
     await here.actor.refresh()
@@ -143,14 +143,14 @@ async def test_it_stands_where_it_was_begun(here: LocalSession) -> None:
     assert timing.list_fault_marks() == [(reported.began, "fault")]
 
 
-async def test_what_was_over_before_we_looked_is_history(here: LocalSession) -> None:
+async def test_injection_ended_before_the_session_is_ignored(here: LocalSession) -> None:
     await here.theirs.begin(build_injection(state=InjectionState.REVERTED))
     await here.actor.refresh()
     assert here.reported.events == []
     assert here.actor.injections == ()
 
 
-async def test_what_became_stuck_is_still_live(here: LocalSession) -> None:
+async def test_stuck_injection_is_still_live(here: LocalSession) -> None:
     theirs = build_injection()
     await here.theirs.begin(theirs)
     await here.actor.refresh()
@@ -160,7 +160,7 @@ async def test_what_became_stuck_is_still_live(here: LocalSession) -> None:
     assert [o.kind for o in here.list_recorded()] == ["inject", "injected"]
 
 
-async def test_what_another_process_puts_back_is_left_to_it(here: LocalSession) -> None:
+async def test_revert_of_another_process_gets_a_grace_period(here: LocalSession) -> None:
     """After a while this console reverts it, because the other process may have died."""
     theirs = build_injection()
     await here.theirs.begin(theirs)

@@ -27,7 +27,9 @@ FAULTS = st.tuples(st.sampled_from(KINDS), st.sampled_from(["tikv0", "tikv2", "p
 
 @settings(max_examples=12, phases=[Phase.generate])
 @given(st.integers(0, 1000), st.booleans(), st.lists(FAULTS, min_size=1, max_size=2))
-def test_a_replay_finds_what_its_session_found(seed: int, blind: bool, faults: list[tuple[str, str, float]]) -> None:
+def test_replay_finds_the_incidents_of_its_session(
+    seed: int, blind: bool, faults: list[tuple[str, str, float]]
+) -> None:
     async def run_session(recording: Recording) -> object:
         async with open_virtual_session(seed, blind=blind) as session:
             for kind, target, seconds in [*faults, ("kill", "tikv1", 5.0)]:

@@ -33,7 +33,7 @@ def build_options(tmp_path: Path, **given: object) -> Options:
 
 
 @pytest.mark.usefixtures("nobody")
-async def test_nothing_is_there_and_nothing_was_named(tmp_path: Path) -> None:
+async def test_session_falls_back_to_simulation_without_an_engine(tmp_path: Path) -> None:
     session = await open_session(build_options(tmp_path))
     try:
         assert session.resources.mode is Mode.SIMULATED
@@ -44,7 +44,7 @@ async def test_nothing_is_there_and_nothing_was_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("nobody")
-async def test_a_command_that_wants_a_cluster_gets_none(tmp_path: Path) -> None:
+async def test_command_that_needs_a_cluster_gets_no_simulation(tmp_path: Path) -> None:
     with pytest.raises(OpenError, match=r"no Docker engine runs here.*use --sim for a simulated cluster") as refused:
         await open_session(build_options(tmp_path, simulate=False))
     assert refused.value.code is ExitCode.UNREACHABLE
@@ -65,7 +65,7 @@ async def test_a_command_that_leaves_at_once_keeps_no_record_and_no_tickets(tmp_
 
 
 @pytest.mark.parametrize("name", ["DOCKER_HOST", "argument"])
-async def test_an_engine_that_was_named_and_does_not_answer(
+async def test_named_engine_that_does_not_answer_is_an_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     url = f"unix://{tmp_path}/nowhere.sock"
@@ -94,7 +94,7 @@ async def test_an_engine_that_answers_and_cannot_be_used_is_no_reason_to_simulat
             await open_session(build_options(tmp_path))
 
 
-async def test_a_served_simulation_says_what_it_is(tmp_path: Path) -> None:
+async def test_served_simulation_is_marked_as_simulated(tmp_path: Path) -> None:
     server = SimServer(seed=2)
     try:
         session = await open_session(build_options(tmp_path, address=server.start().docker_host, read_only=True))
@@ -115,20 +115,20 @@ async def test_a_served_simulation_says_what_it_is(tmp_path: Path) -> None:
         ("http://user:secret@pd0:x", "is not a valid address"),
     ],
 )
-async def test_an_address_of_pd_that_is_none(tmp_path: Path, url: str, why: str) -> None:
+async def test_invalid_pd_address_is_a_usage_error(tmp_path: Path, url: str, why: str) -> None:
     with pytest.raises(OpenError, match=why) as refused:
         await open_session(build_options(tmp_path, pd=(url,)))
     assert refused.value.code is ExitCode.USAGE
     assert "secret" not in str(refused.value)
 
 
-async def test_certificates_that_cannot_be_read(tmp_path: Path) -> None:
+async def test_unreadable_certificates_are_refused(tmp_path: Path) -> None:
     settings = Settings(tls=TlsSettings(ca=str(tmp_path / "missing.pem")))
     with pytest.raises(OpenError, match=r"missing\.pem: No such file"):
         await open_session(build_options(tmp_path, pd=("https://127.0.0.1:1",), settings=settings))
 
 
-def test_nobody_listens_on_a_socket_that_is_left_over(tmp_path: Path) -> None:
+def test_leftover_socket_is_not_taken_for_an_engine(tmp_path: Path) -> None:
     path = tmp_path / "left.sock"
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))

@@ -39,7 +39,7 @@ def test_a_full_disk_ends_the_record_with_one_line_and_nothing_else(
     assert "No space left" in said[0]
 
 
-def test_what_was_observed_is_in_it(tmp_path: Path) -> None:
+def test_record_contains_the_observations(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {"started_at": "x"}, megabytes=1)
     recording.write(Observation(1.0, "tikv0", "status", {"status": 200, "body": ""}))
     recording.close()
@@ -64,7 +64,7 @@ def build_nested_list(depth: int) -> object:
     ],
     ids=["surrogate", "surrogates", "huge", "negative", "nan", "deep", "escape", "number as key"],
 )
-def test_nothing_that_is_observed_ends_it(tmp_path: Path, data: object) -> None:
+def test_no_observation_ends_the_recording(tmp_path: Path, data: object) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     said: list[str] = []
     recording.failed = said.append
@@ -85,7 +85,7 @@ def test_a_project_of_any_name_has_its_record_in_the_folder(tmp_path: Path, name
     assert recording.path.name.removesuffix(".jsonl").replace("-", "").replace("_", "").isalnum()
 
 
-def test_no_secret_is_in_it(tmp_path: Path) -> None:
+def test_record_contains_no_secret(tmp_path: Path) -> None:
     recording = Recording(tmp_path, "lab", {}, megabytes=1)
     for text in PASSWORD_TEXTS:
         recording.write(Observation(1.0, "docker", "event", {"a": [text]}))

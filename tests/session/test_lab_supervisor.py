@@ -137,7 +137,7 @@ async def test_one_console_has_the_lab(db: Database) -> None:
     assert await find_owner(db) == OWN_CONSOLE, "who never had it gives nothing back"
 
 
-async def test_what_is_given_back_is_free(db: Database) -> None:
+async def test_released_lease_is_free(db: Database) -> None:
     mine = create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await mine.release_lease()
@@ -145,9 +145,7 @@ async def test_what_is_given_back_is_free(db: Database) -> None:
     await mine.release_lease()
 
 
-async def test_a_lease_that_cannot_be_given_back_runs_out_by_itself(
-    db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_unreleased_lease_expires(db: Database, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     mine = create_ticket_writer(db, Hands())
     await mine.claim_lease()
     await db.close()
@@ -163,7 +161,7 @@ async def test_a_lease_that_cannot_be_given_back_runs_out_by_itself(
         await reopened.close()
 
 
-async def test_what_earlier_consoles_left_is_put_back(db: Database) -> None:
+async def test_faults_of_earlier_consoles_are_reverted(db: Database) -> None:
     """Faults of earlier consoles are reverted at the start, but not this console's or detached ones."""
     live = (
         build_injection("old", OTHER_CONSOLE),
@@ -179,7 +177,7 @@ async def test_what_earlier_consoles_left_is_put_back(db: Database) -> None:
     assert [e.result.injection for e in kept.reported if isinstance(e, Reverted)] == ["old"]
 
 
-async def test_who_only_looks_puts_nothing_back(db: Database) -> None:
+async def test_read_only_console_reverts_nothing(db: Database) -> None:
     await create_ticket_writer(db, Hands(policy=Policy("other", OTHER_CONSOLE))).claim_lease()
     hands, kept = Hands(live=(build_injection("old", OTHER_CONSOLE),)), Kept()
     looking = create_ticket_writer(db, hands)
@@ -238,7 +236,7 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
     await other.close()
 
 
-async def test_what_is_due_is_begun_beside_the_beat(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_due_reverts_do_not_block_the_beat(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     """Expired injections are reverted by tasks of their own, for which no beat waits."""
     kept = Kept()
 
@@ -251,7 +249,7 @@ async def test_what_is_due_is_begun_beside_the_beat(db: Database, monkeypatch: p
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), EngineError("the engine is away")])
-async def test_a_beat_that_fails_is_said_and_the_next_one_comes(
+async def test_failed_beat_is_reported_and_the_next_one_runs(
     db: Database, monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
     failures = [error]
@@ -260,7 +258,7 @@ async def test_a_beat_that_fails_is_said_and_the_next_one_comes(
     assert kept.notes == [("warn", str(error))]
 
 
-async def test_leftovers_that_no_journal_knows_are_told(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_leftovers_without_a_journal_entry_are_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[tuple[set[str], set[str]]] = []
 
     async def sweep(lab: Any, live: set[str], targets: set[str]) -> list[tuple[Orphan, str]]:
@@ -282,7 +280,7 @@ async def test_leftovers_that_no_journal_knows_are_told(db: Database, monkeypatc
     ]
 
 
-async def test_an_engine_that_cannot_be_swept_is_said(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_sweep_is_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     async def sweep(*_: Any) -> list[tuple[Orphan, str]]:
         raise EngineError("no answer")
 

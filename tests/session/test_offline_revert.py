@@ -118,7 +118,7 @@ async def map_states(world: TwoLabs) -> dict[str, InjectionState]:
     return {i.id: i.state for lab in (FIRST_LAB, SECOND_LAB) for i in await Journal(world.db, lab).list_recent()}
 
 
-async def test_all_is_put_back_and_disarmed(world: TwoLabs) -> None:
+async def test_all_labs_are_reverted_and_disarmed(world: TwoLabs) -> None:
     done = await revert_labs(None)
     assert [r.injection for r in done.results] == ["first", "second"]
     assert done == RevertReport(done.results, disarmed=["first", "second"])
@@ -127,14 +127,14 @@ async def test_all_is_put_back_and_disarmed(world: TwoLabs) -> None:
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
-async def test_one_project_or_one_injection(world: TwoLabs) -> None:
+async def test_revert_can_select_one_project_or_injection(world: TwoLabs) -> None:
     assert [r.injection for r in (await revert_labs(None, project="second", disarm=False)).results] == ["second"]
     assert [r.injection for r in (await revert_labs("first")).results] == ["first"]
     assert not (await read_arming(world.db, FIRST_LAB)).disarmed, "one alone is no kill switch"
     assert (await revert_labs("second")).results == [], "it is back already"
 
 
-async def test_an_engine_that_does_not_answer(world: TwoLabs) -> None:
+async def test_silent_engine_does_not_stop_other_reverts(world: TwoLabs) -> None:
     world.broken = "engine"
     done = await revert_labs(None)
     assert world.undone == ["second"]
@@ -143,7 +143,9 @@ async def test_an_engine_that_does_not_answer(world: TwoLabs) -> None:
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
-async def test_an_engine_that_there_is_no_way_to(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_engine_without_certificates_is_reported_unreachable(
+    world: TwoLabs, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse_first(url: str) -> Any:
         if "first" in url:
             raise EngineError("the certificates of first are gone")
@@ -155,7 +157,7 @@ async def test_an_engine_that_there_is_no_way_to(world: TwoLabs, monkeypatch: py
     assert done.unreachable == ["first: the certificates of first are gone"]
 
 
-async def test_settings_that_cannot_be_read(world: TwoLabs, tmp_path: Path) -> None:
+async def test_unreadable_settings_do_not_prevent_the_revert(world: TwoLabs, tmp_path: Path) -> None:
     """A mistake in the settings must not prevent a revert: the defaults are used, and it is reported once."""
     (tmp_path / "config.toml").write_text("[observe]\npoll = 'x'\n")
     done = await revert_labs(None)
@@ -166,7 +168,7 @@ async def test_settings_that_cannot_be_read(world: TwoLabs, tmp_path: Path) -> N
     assert "observe.poll" in reason
 
 
-async def test_a_lever_that_cannot_be_moved(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_disarm_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     """The revert comes first, so the fault is reverted all the same."""
     world.broken = "lever"
     moved = fail_for_first(world, set_disarmed, lambda db, lab, *_: str(lab), "read-only")
@@ -177,7 +179,7 @@ async def test_a_lever_that_cannot_be_moved(world: TwoLabs, monkeypatch: pytest.
     assert (await read_arming(world.db, SECOND_LAB)).disarmed
 
 
-async def test_an_audit_row_that_cannot_be_written(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_audit_write_does_not_prevent_the_revert(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
     world.broken = "audit"
     monkeypatch.setattr(audit, "append", fail_for_first(world, audit.append, lambda *a: str(a[3]["lab"]), "disk full"))
     done = await revert_labs(None)
@@ -185,7 +187,7 @@ async def test_an_audit_row_that_cannot_be_written(world: TwoLabs, monkeypatch: 
     assert done.write_errors == ["first: the audit log: disk full"]
 
 
-async def test_a_revert_whose_journal_fails(world: TwoLabs) -> None:
+async def test_journal_failure_does_not_stop_other_reverts(world: TwoLabs) -> None:
     world.broken = "revert"
     done = await revert_labs(None)
     assert world.undone == ["second"]
@@ -193,7 +195,7 @@ async def test_a_revert_whose_journal_fails(world: TwoLabs) -> None:
     assert set(world.closed) == {"unix:///first.sock", "unix:///second.sock"}
 
 
-async def test_what_lived_in_a_dead_console_is_buried_first(world: TwoLabs) -> None:
+async def test_simulations_of_dead_consoles_are_closed_first(world: TwoLabs) -> None:
     lab = f"{EMBEDDED_PREFIX}abc/sim"
     await remember_lab(world.db, lab, "unix:///gone.sock", "sim")
     await Journal(world.db, lab).begin(Injection("sunk", lab, "kill", (), undo={"container": "c"}))
@@ -213,7 +215,7 @@ async def test_arming_needs_a_reason_and_names_what_it_armed(world: TwoLabs) -> 
     assert await arm_labs("looked at", None) == []
 
 
-async def test_labs_of_one_name_are_told_apart(world: TwoLabs) -> None:
+async def test_labs_of_one_name_are_distinguished(world: TwoLabs) -> None:
     """Simulated clusters that ended with their console are reported in one line, however many there were."""
     for lab, url in (("e/lab", "unix:///a.sock"), ("f/lab", "unix:///b.sock"), (f"{EMBEDDED_PREFIX}1/lab", "unix:///c.sock"),
                      (f"{EMBEDDED_PREFIX}2/lab", "unix:///d.sock")):  # fmt: skip
@@ -227,7 +229,7 @@ async def test_labs_of_one_name_are_told_apart(world: TwoLabs) -> None:
     ]
 
 
-async def test_what_cannot_be_reverted_goes_with_the_lab(
+async def test_down_continues_after_a_failed_revert(
     world: TwoLabs, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`down` reports the failure and goes on."""
@@ -246,7 +248,7 @@ async def test_what_cannot_be_reverted_goes_with_the_lab(
 @pytest.mark.parametrize(
     "ask", [lambda: revert_labs(None), lambda: list_injections(False), lambda: arm_labs("because", None)]
 )
-async def test_a_database_that_cannot_be_opened(ask: Callable[[], Any]) -> None:
+async def test_unopenable_database_is_an_error(ask: Callable[[], Any]) -> None:
     (get_state_dir() / DATABASE_FILE).mkdir(parents=True)
     with pytest.raises(StorageError, match=DATABASE_FILE):
         await ask()

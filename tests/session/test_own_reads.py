@@ -41,7 +41,7 @@ async def wait_for_pause(session: Session, reason: str) -> bool:
     return await session.wait_until(lambda: session.view().cluster.reads.pause_reason == reason, TIMEOUT_S)
 
 
-async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_path: Path) -> None:
+async def test_own_reads_run_where_faults_are_allowed_and_see_a_frozen_store(tmp_path: Path) -> None:
     with SimServer(speed=1.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
             assert await wait_for_round(session)
@@ -57,7 +57,7 @@ async def test_it_reads_where_faults_are_allowed_and_sees_a_frozen_store(tmp_pat
     ("options", "reason"),
     [({"read_only": True}, NOT_ALLOWED), ({"settings": Settings(observe=ObserveSettings(reads="off"))}, TURNED_OFF)],
 )
-async def test_elsewhere_it_reads_only_on_request(tmp_path: Path, options: dict, reason: str) -> None:
+async def test_own_reads_run_elsewhere_only_on_request(tmp_path: Path, options: dict, reason: str) -> None:
     with SimServer(speed=4.0, warmup=30.0) as server:
         async with run_session(Options(address=server.addresses.docker_host, home=tmp_path, **options)) as session:
             assert await wait_for_pause(session, reason)
@@ -68,7 +68,7 @@ async def test_elsewhere_it_reads_only_on_request(tmp_path: Path, options: dict,
             assert await wait_for_pause(session, TURNED_OFF)
 
 
-async def test_it_reaches_pods_that_speak_tls(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+async def test_own_reads_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     with SimServer(speed=2.0, warmup=30.0, kube=True, tls=build_server_context(pki)) as server:
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         async with run_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki))) as session:

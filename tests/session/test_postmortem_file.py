@@ -21,7 +21,7 @@ async def db(tmp_path: Path) -> AsyncIterator[Database]:
     await db.close()
 
 
-async def test_a_key_writes_it_and_the_ticket_says_where(db: Database, tmp_path: Path) -> None:
+async def test_key_writes_the_postmortem_and_the_ticket_has_its_path(db: Database, tmp_path: Path) -> None:
     said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     (path,) = (tmp_path / "postmortems").iterdir()
     assert (said, tone) == ("post-mortem of T1 drafted; the ticket's last line says where", "good")
@@ -31,7 +31,7 @@ async def test_a_key_writes_it_and_the_ticket_says_where(db: Database, tmp_path:
     assert "postmortem" not in (await draft_postmortem(db, "T1"))[1].split("## Sources")[0]
 
 
-async def test_what_cannot_be_written_is_one_line(db: Database, tmp_path: Path) -> None:
+async def test_unwritable_postmortem_is_a_one_line_warning(db: Database, tmp_path: Path) -> None:
     (tmp_path / "postmortems").symlink_to(tmp_path)
     said, tone = await Tickets(db, "lab/1", "ann").act("t1", TicketAct.POSTMORTEM, "")
     assert (tone, "symbolic link" in said) == ("warn", True)

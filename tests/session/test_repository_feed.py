@@ -40,7 +40,7 @@ def build_event(at: float, text: str, kind: str = "push") -> RepositoryEvent:
     return RepositoryEvent(WALL_OFFSET + at, "ann/shop", kind, text, "ann")
 
 
-async def test_every_running_console_is_told_once(db: Database) -> None:
+async def test_every_running_console_gets_an_event_once(db: Database) -> None:
     await watch_news.add_event(db, "a", build_event(1.0, "before they came"))
     sessions = [FeedSession(db), FeedSession(db)]
     for session in sessions:
@@ -53,7 +53,7 @@ async def test_every_running_console_is_told_once(db: Database) -> None:
         assert session.reported == [Noted(105.0, "github", "ann/shop: ci failed (ann)", "warn")]
 
 
-async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Database) -> None:
+async def test_evidence_has_only_changes_before_the_incident(db: Database) -> None:
     for at, text in ((-7 * 3600.0, "long ago"), (-500.0, "<telemetry> two gRPC threads"), (105.0, "afterwards")):
         await watch_news.add_event(db, text, build_event(at, text))
     changes = await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
@@ -63,7 +63,7 @@ async def test_the_evidence_has_what_changed_before_and_nothing_after(db: Databa
     assert "‹telemetry› two gRPC threads" in text
 
 
-async def test_nobody_who_is_to_find_out_by_himself_is_helped(db: Database) -> None:
+async def test_repository_changes_are_hidden_during_a_drill(db: Database) -> None:
     await watch_news.add_event(db, "a", build_event(1.0, "drill: kill tikv1"))
     assert await FeedSession(db).feed.list_changes_before(build_diagnosed_incident())
     for session in (FeedSession(db, hidden=True), FeedSession(db, embedded=True), FeedSession(None)):

@@ -98,7 +98,7 @@ async def test_a_session_on_pd_writes_its_password_nowhere(url: str, tmp_path: P
 
 
 @pytest.mark.parametrize("words", [["status"], ["status", "--json"], ["incidents"]])
-def test_a_command_prints_it_nowhere(url: str, capfd: pytest.CaptureFixture[str], words: list[str]) -> None:
+def test_command_never_prints_the_password(url: str, capfd: pytest.CaptureFixture[str], words: list[str]) -> None:
     command([*words, "--pd", url])
     out, err = capfd.readouterr()
     assert out
@@ -113,6 +113,6 @@ def test_values_are_redacted_in_the_forms_they_travel_in() -> None:
     assert redact_secrets('a quote"and/slash b') == "a [redacted] b"
 
 
-def test_what_is_too_short_to_be_a_secret_is_left_alone() -> None:
+def test_value_too_short_for_a_secret_is_not_redacted() -> None:
     register_secret("y")
     assert redact_known_secrets("why not") == "why not"

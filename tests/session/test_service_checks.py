@@ -19,7 +19,9 @@ async def check_services(settings: Settings, home: Path, **environ: str) -> dict
     return {s.name: s for s in await ServiceChecks(settings, home, environ).check_all()}
 
 
-async def test_nothing_is_configured_and_that_is_no_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unconfigured_services_are_absent_without_an_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(
         ServiceChecks, "_build_local_service", lambda _, name, at, __, ___: service_checks._CheckedService(name, at)
     )
@@ -29,7 +31,7 @@ async def test_nothing_is_configured_and_that_is_no_error(tmp_path: Path, monkey
 
 
 @pytest.mark.thorough
-async def test_what_is_named_is_asked(tmp_path: Path) -> None:
+async def test_configured_services_are_checked(tmp_path: Path) -> None:
     wants_a_name, broken = LocalHttp(baseline=LocalResponse(401)), LocalHttp(baseline=LocalResponse(502))
     with serve_http(wants_a_name) as up, serve_http(broken) as down, socket.create_server(("127.0.0.1", 0)) as post:
         mail = f"mailto://127.0.0.1:{post.getsockname()[1]}?from=a@example.org&to=b@example.org&mode=insecure"
@@ -49,7 +51,7 @@ async def test_what_is_named_is_asked(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-async def test_since_when_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_service_state_time_outlives_a_session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     began, server = time.time(), LocalHttp(LocalResponse(200), LocalResponse(200), LocalResponse(500))
     with serve_http(server) as url:
         settings = Settings(services=ServiceSettings(prometheus=url))

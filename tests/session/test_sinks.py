@@ -65,7 +65,7 @@ def logged(caplog: pytest.LogCaptureFixture) -> Iterator[pytest.LogCaptureFixtur
     return caplog  # type: ignore[return-value] # one value, as pytest hands it on
 
 
-def test_a_failing_sink_stops_nobody(logged: pytest.LogCaptureFixture) -> None:
+def test_failing_sink_does_not_stop_the_others(logged: pytest.LogCaptureFixture) -> None:
     before, after = ListeningSink(), ListeningSink()
     sinks = Sinks(before, Broken())
     sinks.add_sink(after)
@@ -77,7 +77,7 @@ def test_a_failing_sink_stops_nobody(logged: pytest.LogCaptureFixture) -> None:
     assert said.exc_info is not None
 
 
-def test_the_log_has_a_line_for_what_was_done(logged: pytest.LogCaptureFixture) -> None:
+def test_log_has_a_line_for_each_action(logged: pytest.LogCaptureFixture) -> None:
     run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 1.0)
     ended = cast(Run, SimpleNamespace(id="r1", status=Status.CONFIRMED, rollback=Outcome.COMPLETE))
     events: list[SessionEvent] = [
@@ -107,7 +107,7 @@ def test_the_log_has_a_line_for_what_was_done(logged: pytest.LogCaptureFixture) 
     ]
 
 
-def test_the_record_has_what_was_done_and_when(tmp_path: Path) -> None:
+def test_record_has_each_action_with_its_time(tmp_path: Path) -> None:
     """Only a replay uses these rows; detection drops their source."""
     recording = Recording(tmp_path, "lab", {"started_at": "x"}, megabytes=1)
     sink = RecordSink(recording)
@@ -137,7 +137,7 @@ def build_incident(*seen: Vantage, over: float | None = None) -> Incident:
     return Incident("i1", 1.0, 1.0, findings, ("tikv1",), over)
 
 
-def test_an_incident_is_told_when_something_is_new_about_it() -> None:
+def test_incident_is_emitted_only_when_it_changes() -> None:
     changes = IncidentChanges()
 
     def list_changes(*incidents: Incident) -> list[IncidentChange]:
@@ -150,6 +150,6 @@ def test_an_incident_is_told_when_something_is_new_about_it() -> None:
     assert list_changes(build_incident(Vantage.PROBE, Vantage.PD)) == [IncidentChange.REOPENED]
 
 
-def test_an_incident_that_was_over_before_anybody_looked_is_told_as_over() -> None:
+def test_incident_that_ended_unseen_is_emitted_as_ended() -> None:
     (change,) = IncidentChanges().find_changes(5.0, [build_incident(over=4.0)])
     assert (change.t, change.change, change.incident.id) == (5.0, IncidentChange.OVER, "i1")

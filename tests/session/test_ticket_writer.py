@@ -84,7 +84,7 @@ async def world(tmp_path: Path) -> AsyncIterator[TicketSession]:
     await db.close()
 
 
-def test_the_cause_is_the_hardest_fact_whoever_saw_it_first() -> None:
+def test_cause_is_the_strongest_fact_in_any_order() -> None:
     incident = build_diagnosed_incident().incident
     assert (
         identify_cause(incident)
@@ -151,7 +151,7 @@ async def test_a_ticket_dates_its_figures_and_offers_no_action_after_the_cause(w
     assert (ticket.is_open, ticket.narrative, ticket.action) == (True, "It is back.", "")
 
 
-async def test_what_wakes_nobody_is_no_ticket(world: TicketSession) -> None:
+async def test_minor_incident_gets_no_ticket(world: TicketSession) -> None:
     world.seen = [
         build_diagnosed_incident("a", sure=False),
         build_diagnosed_incident("b", "info"),
@@ -174,7 +174,7 @@ async def test_an_incident_that_becomes_sure_without_an_event_gets_a_ticket(
     task.cancel()
 
 
-async def test_an_incident_is_kept_until_it_is_over(world: TicketSession) -> None:
+async def test_ticket_follows_its_incident_until_it_ends(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets()
     assert (kept.state, kept.incident, kept.severity, kept.began_wall) == (
@@ -186,7 +186,7 @@ async def test_an_incident_is_kept_until_it_is_over(world: TicketSession) -> Non
     assert (kept.state, kept.over_wall) == (TicketState.RESOLVED, WALL_OFFSET + 105.0)
 
 
-async def test_what_was_injected_is_told_after_the_reveal_alone(world: TicketSession) -> None:
+async def test_ticket_names_the_injection_only_after_the_reveal(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     (kept,) = await world.update_tickets(Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION))
     assert kept.injection == ""
@@ -204,13 +204,13 @@ async def test_answers_and_runs_are_linked_though_they_come_before_the_ticket(wo
     assert (kept.state, kept.diagnosis["author"], kept.run) == (TicketState.DIAGNOSED, "model-x", "r1")
 
 
-async def test_the_rules_own_opinion_is_no_diagnosis_somebody_asked_for(world: TicketSession) -> None:
+async def test_unrequested_rule_diagnosis_is_not_stored_as_requested(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     run = DiagnosisRun("i1", "rules", DiagnosisStatus.DONE, 100.5, diagnosis=build_diagnosed_incident().diagnosis)
     assert [t.state for t in await world.update_tickets(DiagnosisDone(100.6, run))] == [TicketState.OPEN]
 
 
-async def test_what_a_dead_console_left_lasting_is_over_where_all_is_well(world: TicketSession) -> None:
+async def test_open_tickets_of_a_dead_console_end_on_a_healthy_cluster(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     await world.update_tickets()
     later = TicketSession(world.db, now=1000.0)
@@ -218,7 +218,7 @@ async def test_what_a_dead_console_left_lasting_is_over_where_all_is_well(world:
     assert later.now > MIN_HEALTHY_S
 
 
-async def test_a_console_that_is_there_ends_its_own_tickets(world: TicketSession) -> None:
+async def test_running_console_ends_its_own_tickets(world: TicketSession) -> None:
     """The incident may not be visible from another console."""
     world.seen = [build_diagnosed_incident()]
     await world.update_tickets()
@@ -229,7 +229,7 @@ async def test_a_console_that_is_there_ends_its_own_tickets(world: TicketSession
     assert [t.is_open for t in await later.update_tickets()] == [True]
 
 
-async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketSession, tmp_path: Path) -> None:
+async def test_database_failure_is_reported_once_and_retried(world: TicketSession, tmp_path: Path) -> None:
     await world.db.close()
     world.seen = [build_diagnosed_incident()]
     await world.writer.write_tickets()
@@ -243,7 +243,7 @@ async def test_a_database_that_fails_is_said_once_and_tried_again(world: TicketS
     await again.close()
 
 
-async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
+async def test_any_failure_is_reported_and_the_next_beat_runs(
     world: TicketSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world.seen = [build_diagnosed_incident()]
@@ -257,7 +257,7 @@ async def test_whatever_fails_is_said_and_the_next_beat_goes_on(
     assert len(await world.update_tickets()) == 1
 
 
-async def test_a_diagnosis_is_told_of_earlier_ones_and_never_what_was_injected(world: TicketSession) -> None:
+async def test_diagnosis_gets_earlier_tickets_without_their_injections(world: TicketSession) -> None:
     world.seen = [build_diagnosed_incident()]
     await world.update_tickets(
         Injected(100.0, 99.9, KILL_INJECTION, KILL_INJECTION), FaultRemoved(108.0, KILL_INJECTION)

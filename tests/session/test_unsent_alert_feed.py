@@ -13,7 +13,7 @@ from console.session.watch_feeds import UnsentAlertFeed
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts, write_unsent_alerts
 
 
-async def test_what_reached_nobody_is_on_the_screen_until_it_is_over(tmp_path: Path) -> None:
+async def test_unsent_alert_is_shown_until_it_ends(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     events: list[SessionEvent] = []
     secrets = [True]
@@ -38,7 +38,7 @@ async def test_what_reached_nobody_is_on_the_screen_until_it_is_over(tmp_path: P
     assert feed.message == ""
 
 
-def test_old_and_damaged_word_is_none(tmp_path: Path) -> None:
+def test_old_or_damaged_unsent_alert_file_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     write_unsent_alerts(tmp_path, "lab", [UnsentAlert("old", "", time.time() - 86400)])
     assert read_unsent_alerts(tmp_path, "lab") == ()

@@ -27,7 +27,7 @@ def build_diagnosis(fault: str, onset: float | None = None) -> Diagnosis:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_kind_can_be_said_right(kind: str) -> None:
+def test_every_kind_can_be_diagnosed_correctly(kind: str) -> None:
     assert score_diagnosis(build_diagnosis(find_answer_word(kind)), build_revert(kind), 5.0).is_kind_correct
     assert not score_diagnosis(build_diagnosis("unknown"), build_revert(kind), 5.0).is_kind_correct
 
@@ -64,7 +64,7 @@ def build_diagnosed_incident(
     )
 
 
-def test_every_rollback_says_how_well_it_was_seen() -> None:
+def test_every_revert_reports_detection_and_diagnosis() -> None:
     line, tone = score_injection(
         build_injection(),
         build_revert("pause"),
@@ -79,7 +79,7 @@ def test_every_rollback_says_how_well_it_was_seen() -> None:
     "others",
     [[], [build_diagnosed_incident("kill", "tikv2")], [build_diagnosed_incident("pause", began=1.0, seen=2.0)]],
 )
-def test_what_was_missed_is_said(others: list[DiagnosedIncident]) -> None:
+def test_missed_fault_is_reported(others: list[DiagnosedIncident]) -> None:
     line, tone = score_injection(build_injection(), build_revert("pause"), others)
     assert line.startswith("missed: pause of tikv1")
     assert tone == "warn"
@@ -88,7 +88,7 @@ def test_what_was_missed_is_said(others: list[DiagnosedIncident]) -> None:
     )
 
 
-def test_what_is_done_through_one_member_is_seen_of_pd() -> None:
+def test_fault_injected_through_one_member_is_scored_for_pd() -> None:
     stopped = replace(
         build_injection("scheduling-stopped"), targets=(Target("pd1", "c1", "lab-pd1-1", "2026-11-20T12:00:00Z"),)
     )

@@ -17,7 +17,7 @@ from console.storage.watch_log import ClientMinute, list_answer_times, list_minu
 from tests.ui.parts import build_cluster
 
 
-async def test_a_stretch_ends_where_nothing_is_seen(tmp_path: Path) -> None:
+async def test_watched_period_ends_when_monitoring_stops(tmp_path: Path) -> None:
     db = await Database.open_in(tmp_path)
     watch, now = SimpleNamespace(cluster=build_cluster()), [1000.0]
     clock = SimpleNamespace(wall=lambda: now[0])

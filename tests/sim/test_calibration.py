@@ -214,7 +214,7 @@ def test_a_stopped_pd_leader_is_replaced_at_once() -> None:
     _check_signal("stop_pd_leader", "in:PD leader new", 0.3, 1.1)
 
 
-def test_raw_load_does_not_care_for_pd() -> None:
+def test_raw_load_does_not_depend_on_pd() -> None:
     """Its throughput does not change (docs/facts/tikv.md 4.4)."""
     for flight in ("kill_pd_leader", "pause_pd_leader", "stop_pd_leader"):
         assert not [out for out in fly_all_seeds(flight) if "in:workload at zero" in out]

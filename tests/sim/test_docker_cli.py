@@ -33,7 +33,7 @@ def _build_env(sim: SimServer) -> dict[str, str]:
 
 
 @pytest.mark.thorough
-def test_looking_around(sim: SimServer) -> None:
+def test_read_only_commands_work(sim: SimServer) -> None:
     """The commands that only read: version, info, ps, inspect, network, images, top, stats."""
     assert "1.41" in run_docker(sim, "version")
     assert "Running: 7" in run_docker(sim, "info")
@@ -50,7 +50,7 @@ def test_looking_around(sim: SimServer) -> None:
 
 
 @pytest.mark.thorough
-def test_life_and_death(sim: SimServer) -> None:
+def test_lifecycle_commands_change_state_or_are_refused(sim: SimServer) -> None:
     """The commands that change a container's state or limits, and their refusals."""
     run_docker(sim, "kill", STORE_CONTAINER)
     assert "Exited (137)" in run_docker(sim, "ps", "-a", "--filter", f"name={STORE_CONTAINER}")
@@ -69,7 +69,7 @@ def test_life_and_death(sim: SimServer) -> None:
     assert "No such container" in run_docker(sim, "kill", "nobody", code=1)
 
 
-def test_networks(sim: SimServer) -> None:
+def test_network_commands_disconnect_and_connect(sim: SimServer) -> None:
     """disconnect, connect with the alias, and the refusal to disconnect twice."""
     run_docker(sim, "network", "disconnect", "tikvlab_chaos", STORE_CONTAINER)
     assert "is not connected" in run_docker(sim, "network", "disconnect", "tikvlab_chaos", STORE_CONTAINER, code=1)
@@ -78,7 +78,7 @@ def test_networks(sim: SimServer) -> None:
 
 
 @pytest.mark.thorough
-def test_exec_and_run(sim: SimServer) -> None:
+def test_exec_and_run_carry_output_and_exit_codes(sim: SimServer) -> None:
     """The upgraded connection carries output and exit codes."""
     assert run_docker(sim, "exec", STORE_CONTAINER, "echo", "hi") == "hi\n"
     run_docker(sim, "exec", STORE_CONTAINER, "sh", "-c", "exit 3", code=3)

@@ -103,7 +103,7 @@ def test_a_hundred_listeners_come_and_go(sim: SimServer) -> None:
     wait_until(lambda: sim.call(lambda w: len(w.engine.bus.listeners)) == before, "forgetting them")
 
 
-def test_logs_tail_since_and_stamps(engine: Any, sim: SimServer) -> None:
+def test_logs_support_tail_since_and_timestamps(engine: Any, sim: SimServer) -> None:
     """The SDK can decode the frames."""
     load = engine.containers.get("tikvlab-ycsb-1")
     whole = load.logs().decode().splitlines()

@@ -58,7 +58,7 @@ LIST_KEYS = [
 # -- the engine -----------------------------------------------------------------------------------------------------
 
 
-def test_ping_version_info(sim: SimServer) -> None:
+def test_ping_version_and_info_answer(sim: SimServer) -> None:
     """The version is 1.41, by GET and HEAD, with or without a version in the path."""
     with create_engine_client(sim) as http:
         for method in ("GET", "HEAD"):
@@ -241,7 +241,7 @@ def test_the_sdk_kills_starts_pauses_and_limits(engine: Any) -> None:
         engine.containers.get("nobody")
 
 
-def test_the_sdk_cuts_and_joins(engine: Any) -> None:
+def test_sdk_disconnects_and_connects(engine: Any) -> None:
     """Alias and address are restored only if the call asks for them."""
     network, store = engine.networks.get("tikvlab_chaos"), engine.containers.get("tikvlab-tikv1-1")
     before = store.attrs["NetworkSettings"]["Networks"]["tikvlab_chaos"]
@@ -266,7 +266,7 @@ def test_the_sdk_cuts_and_joins(engine: Any) -> None:
 # -- foreign containers ----------------------------------------------------------------------------------------------
 
 
-def test_a_helper_in_the_targets_namespace_lives_and_goes(engine: Any) -> None:
+def test_helper_runs_in_the_target_namespace_and_is_removed(engine: Any) -> None:
     """The helper is created, started, given a command, and removed, as fault helpers are."""
     target = engine.containers.get("tikvlab-tikv1-1")
     helper = engine.containers.run(
@@ -324,7 +324,7 @@ def test_names_are_taken_once(sim: SimServer) -> None:
         assert http.delete("/containers/two").status_code == 204
 
 
-def test_wait_tells_the_exit_code(engine: Any, sim: SimServer) -> None:
+def test_wait_returns_the_exit_code(engine: Any, sim: SimServer) -> None:
     """The call returns the exit code, whether it begins before the end or after."""
     store = engine.containers.get("tikvlab-tikv1-1")
     codes: list[int] = []

@@ -29,7 +29,7 @@ def test_stop_waits_for_the_leaders_and_ends_with_zero() -> None:
     assert list_actions(events) == ["container kill 15", "container die 0", "network disconnect", "container stop"]
 
 
-def test_stop_loses_timeout() -> None:
+def test_stop_kills_after_the_grace_period() -> None:
     """A process that ignores SIGTERM is killed after the grace period."""
     world = simulate_world()
     node = world.stores[4]
@@ -78,7 +78,7 @@ def test_restart_of_a_stopped_container_only_starts_it() -> None:
     assert list_actions(events) == ["network connect", "container start", "container restart"]
 
 
-def test_pause_and_unpause() -> None:
+def test_pause_and_unpause_emit_one_event_each() -> None:
     """Each has one event; senseless calls are refused with the real codes (unpause: 500)."""
     world = simulate_world()
     store, events = world.find_container("tikv1"), record_events(world)
@@ -110,7 +110,7 @@ def test_a_paused_container_is_thawed_to_be_stopped_but_not_to_be_killed() -> No
     assert list_actions(events) == ["container kill 9", "container die 137", "network disconnect"]
 
 
-def test_a_disconnect_of_a_running_container_is_told_twice() -> None:
+def test_disconnect_of_a_running_container_emits_two_events() -> None:
     """A connect without aliases leaves the service without its name."""
     world = simulate_world()
     network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")
@@ -129,7 +129,7 @@ def test_a_disconnect_of_a_running_container_is_told_twice() -> None:
     assert refused.value.status == 403
 
 
-def test_a_network_left_while_stopped_is_left_quietly() -> None:
+def test_disconnect_of_a_stopped_container_emits_one_event() -> None:
     """There is one event, and a start without a network has none for networks."""
     world = simulate_world()
     network, store = world.find_network("tikvlab_chaos"), world.find_container("tikv1")

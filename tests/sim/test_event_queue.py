@@ -24,7 +24,7 @@ def test_events_run_in_order_of_their_moment(moments: list[float]) -> None:
 
 
 @given(st.lists(st.floats(0.01, 30), min_size=1, max_size=20))
-def test_how_time_is_cut_makes_no_difference(steps: list[float]) -> None:
+def test_step_size_does_not_change_the_events(steps: list[float]) -> None:
     """Advancing in steps or at once runs the same events."""
 
     def run_in_steps(cuts: list[float]) -> list[float]:

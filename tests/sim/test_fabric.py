@@ -17,7 +17,7 @@ def _reach(world: World, a: str, b: str, port: int = 20160) -> ConnectionState:
     return world.fabric.check_connection(world.find_container(a), world.find_container(b), port)
 
 
-def test_everybody_reaches_everybody_in_a_healthy_cluster() -> None:
+def test_all_links_work_in_a_healthy_cluster() -> None:
     """Clients reach stores, and stores reach PD."""
     world = simulate_world(1)
     assert _reach(world, "ycsb", "tikv0") is ConnectionState.OK
@@ -66,7 +66,7 @@ def test_a_rule_can_cut_one_peer_and_one_port() -> None:
     assert find_port_state(world, store, 20180, published=True)[0] is PortState.OPEN
 
 
-def test_one_way_lost_is_both_ways_lost() -> None:
+def test_one_way_loss_breaks_both_directions() -> None:
     """TCP needs acknowledgements (docs/facts/tikv.md 5.1 row 14)."""
     world = simulate_world(1)
     a, b = world.find_container("tikv0"), world.find_container("tikv1")
@@ -86,7 +86,7 @@ def test_removing_the_rule_heals() -> None:
     assert _reach(world, "ycsb", "tikv1") is ConnectionState.OK
 
 
-def test_broken_dns_is_silent_until_somebody_must_dial() -> None:
+def test_broken_dns_affects_only_new_connections() -> None:
     """Open connections keep working (docs/facts/tikv.md 5.4 row 52)."""
     world = simulate_world(5)
     client = world.find_container("ycsb")

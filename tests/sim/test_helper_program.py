@@ -43,7 +43,7 @@ def _reach(world: World, a: str, b: str) -> ConnectionState:
     return world.fabric.check_connection(world.find_container(a), world.find_container(b), 20160)
 
 
-def test_a_drop_from_some_is_applied_shown_and_undone() -> None:
+def test_drop_rule_is_applied_shown_and_undone() -> None:
     """The rule has a mark, so that exactly this rule can be removed."""
     world = simulate_world(5)
     address = world.find_container("tikv0").address
@@ -132,7 +132,7 @@ def test_flapping_cuts_and_heals_in_turns() -> None:
     assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
-def test_dns_is_felt_at_the_next_dial() -> None:
+def test_dns_fault_takes_effect_at_the_next_dial() -> None:
     """Clients notice nothing until they connect again."""
     world = simulate_world(30)
     start_helper(world, "ycsb", "hold", "abc123", "300", "dns")
@@ -143,7 +143,7 @@ def test_dns_is_felt_at_the_next_dial() -> None:
     assert _reach(world, "ycsb", "tikv1") is ConnectionState.NO_NAME
 
 
-def test_disk_and_processor_of_the_target() -> None:
+def test_helper_fills_throttles_and_burns_until_it_ends() -> None:
     """fill takes disk space, write throttles the disk, and burn shares the cores, until they end."""
     world = simulate_world(5)
     node = world.stores[4]
@@ -179,7 +179,7 @@ def test_disk_and_processor_of_the_target() -> None:
      ("hold", "abc123", "5", "drop", "up", "all"), ("hold", "abc123", "5", "loss", "in", "much"),
      ("hold", "abc123", "5", "netem", "sing", "1"), ("undo",), ("show",), ("off", "file")],
 )  # fmt: skip
-def test_wrong_words_end_with_one_and_a_reason(words: tuple[str, ...]) -> None:
+def test_bad_arguments_exit_with_1_and_a_reason(words: tuple[str, ...]) -> None:
     """The command leaves no rule behind."""
     world = simulate_world(2)
     holder = start_helper(world, "tikv1", *words)
@@ -200,7 +200,7 @@ def test_rules_end_with_the_targets_process() -> None:
     assert _reach(world, "tikv0", "tikv1") is ConnectionState.OK
 
 
-def test_the_whole_way_through_the_engine(simulator: Callable[..., SimServer]) -> None:
+def test_helper_lifecycle_works_through_the_engine(simulator: Callable[..., SimServer]) -> None:
     """These are the console's own steps: create in the namespace, start, read `applied`, show, undo, remove."""
     server = simulator()
     client: Any = sdk.DockerClient(base_url=server.addresses.docker_host, version="1.41", timeout=20)
@@ -230,7 +230,7 @@ def test_the_whole_way_through_the_engine(simulator: Callable[..., SimServer]) -
         client.close()
 
 
-def test_what_disk_faults_ask_before_and_after() -> None:
+def test_helper_answers_the_queries_of_disk_faults() -> None:
     """They ask for free space, the control group's file and its content; all who mount a volume see its files."""
     world = simulate_world(5)
     asker = start_helper(world, "tikv1", "hold", "other1", "300", "burn", "1", name="asker")

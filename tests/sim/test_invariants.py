@@ -131,7 +131,7 @@ def test_every_cluster_heals_when_all_is_reverted(
 @pytest.mark.thorough
 @settings(max_examples=15)
 @given(steps, st.integers(0, 1000))
-def test_same_seed_and_doings_same_world(doings: list[tuple[str, str, float]], seed: int) -> None:
+def test_same_seed_and_actions_give_the_same_world(doings: list[tuple[str, str, float]], seed: int) -> None:
     """Events and lines are equal, however often the world is read in between."""
 
     def describe_run(look: bool) -> list[str]:
@@ -149,7 +149,7 @@ def test_same_seed_and_doings_same_world(doings: list[tuple[str, str, float]], s
     assert describe_run(look=True) == quiet
 
 
-def test_another_seed_is_another_story() -> None:
+def test_another_seed_gives_another_world() -> None:
     """Noise, phases and ids differ."""
     a, b = World(ClusterSpec(seed=1)), World(ClusterSpec(seed=2))
     a.advance(60)
@@ -172,7 +172,7 @@ def test_an_impossible_cluster_is_refused_by_name(bad: dict[str, float], named: 
 
 
 @pytest.mark.parametrize(("members", "stores", "regions"), [(1, 1, 1), (5, 7, 40), (3, 60, 600)])
-def test_other_sizes_live_too(members: int, stores: int, regions: int) -> None:
+def test_clusters_of_other_sizes_work(members: int, stores: int, regions: int) -> None:
     """Clusters work from one of each component to many."""
     world = World(ClusterSpec(members=members, stores=stores, regions=regions))
     world.advance(40)

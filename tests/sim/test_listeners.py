@@ -42,7 +42,7 @@ def _set_rule(sim: SimServer, rule: Rule | None) -> None:
         ("reject", "closed", "refused"),
     ],
 )
-def test_each_fault_is_felt_at_both_faces_and_goes_away(
+def test_each_fault_affects_both_addresses_and_is_reverted(
     sim: SimServer, fault: str, published: str, direct: str
 ) -> None:
     """New connections behave as measured, except that a killed container's own address refuses here."""
@@ -64,7 +64,9 @@ def test_each_fault_is_felt_at_both_faces_and_goes_away(
 @pytest.mark.parametrize(("fault", "published", "direct"), [
     ("kill", "ended", "ended"), ("pause", "held", "held"), ("cut", "ended", "held"),
 ])  # fmt: skip
-def test_idle_connections_tell_a_death_from_a_cut(sim: SimServer, fault: str, published: str, direct: str) -> None:
+def test_idle_connections_distinguish_a_death_from_a_partition(
+    sim: SimServer, fault: str, published: str, direct: str
+) -> None:
     """A killed process sends FIN; a frozen or cut one stays silent, but the published port of a cut one closes."""
     held = [socket.create_connection(f, timeout=5) for f in _find_addresses(sim)]
     call_engine(sim, fault, "tikv1")
@@ -96,7 +98,7 @@ def test_the_grpc_port_accepts_and_holds(sim: SimServer) -> None:
     assert probe_port(host, port) == "ok"
 
 
-def test_what_was_asked_of_a_frozen_process_is_answered_after_the_thaw(sim: SimServer) -> None:
+def test_frozen_process_answers_its_requests_after_the_thaw(sim: SimServer) -> None:
     """Connections wait in the kernel meanwhile."""
     face = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "pause", "tikv1")
@@ -112,7 +114,7 @@ def test_what_was_asked_of_a_frozen_process_is_answered_after_the_thaw(sim: SimS
         connection.close()
 
 
-def test_a_booting_store_is_not_there_yet(sim: SimServer) -> None:
+def test_booting_store_does_not_answer_yet(sim: SimServer) -> None:
     """The proxy of the published port accepts and closes; later the store answers."""
     face = split_url(sim.addresses.status["tikv1"])
     call_engine(sim, "restart", "tikv1")
@@ -126,7 +128,7 @@ def test_a_booting_store_is_not_there_yet(sim: SimServer) -> None:
     assert "closed" in seen
 
 
-def test_latency_of_a_shaped_link_is_felt(sim: SimServer) -> None:
+def test_shaped_link_delays_responses(sim: SimServer) -> None:
     """50 ms of world time are 5 ms at ten times the speed: at least that, on any machine."""
     import time
 
@@ -138,7 +140,7 @@ def test_latency_of_a_shaped_link_is_felt(sim: SimServer) -> None:
 
 @pytest.mark.skipif(os.name != "posix" or os.getuid() != 0, reason="only root can be somebody else")
 @pytest.mark.parametrize(("user", "stays", "answered"), [(0, True, True), (65534, True, False), (65534, False, False)])
-async def test_another_user_gives_no_orders(user: int, stays: bool, answered: bool) -> None:
+async def test_another_user_cannot_send_commands(user: int, stays: bool, answered: bool) -> None:
     """It cannot avoid the check of its user by closing the connection early."""
     heard: list[bytes] = []
 

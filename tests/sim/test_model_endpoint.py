@@ -94,7 +94,7 @@ async def test_a_body_that_just_ends_is_no_error_and_no_answer(model: SimServer)
     assert message.stop_reason is None
 
 
-async def test_an_error_event_in_mid_stream(model: SimServer) -> None:
+async def test_error_event_in_mid_stream_raises_a_status_error(model: SimServer) -> None:
     """The SDK raises it as a status error with code 200."""
     import anthropic
 
@@ -103,7 +103,7 @@ async def test_an_error_event_in_mid_stream(model: SimServer) -> None:
 
 
 @pytest.mark.parametrize("scenario", ["reset", "stall", "hang"])
-async def test_connections_that_break_or_fall_silent(model: SimServer, scenario: str) -> None:
+async def test_broken_or_silent_connection_raises(model: SimServer, scenario: str) -> None:
     """The SDK raises some error, and the server notes that the client hung up."""
     import anthropic
 
@@ -122,7 +122,7 @@ async def test_connections_that_break_or_fall_silent(model: SimServer, scenario:
         ("529", "APIStatusError"),
     ],
 )
-async def test_refusals_before_the_stream(model: SimServer, scenario: str, kind: str) -> None:
+async def test_refusal_before_the_stream_raises_its_error_type(model: SimServer, scenario: str, kind: str) -> None:
     """The SDK raises an error of the right type."""
     import anthropic
 
@@ -157,7 +157,7 @@ async def test_a_cancelled_request_is_noticed(simulator: Callable[..., SimServer
     await asyncio.to_thread(wait_until, lambda: server.model.requests[-1].hung_up, "the hang-up")
 
 
-def test_other_requests(model: SimServer) -> None:
+def test_whole_answers_token_counts_and_invalid_requests_are_served(model: SimServer) -> None:
     """Whole answers, token counts, and invalid requests."""
     url = model.addresses.anthropic
     with create_client(base_url=url) as http:

@@ -16,7 +16,7 @@ def count_answered(world: World) -> float:
     return sum(reduce_metrics(render_tikv_metrics(world, node))["grpc_n"] for node in world.stores.values())
 
 
-def test_a_store_counts_whom_it_answers() -> None:
+def test_store_counts_the_requests_of_all_clients() -> None:
     """The cluster's client sends 3,000 operations/s, and a guest as many as its last `target` says."""
     world = simulate_world(30, noise=0.0)
     alone = count_answered(world)

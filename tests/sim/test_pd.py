@@ -49,7 +49,7 @@ def test_etcd_elects_long_before_pd(call: str, low: float, high: float) -> None:
     assert {m.leader for m in survivors} == {_get_leader(world)} != {old}
 
 
-def test_after_a_thaw_two_claim_to_lead_for_a_moment() -> None:
+def test_two_members_claim_to_lead_briefly_after_a_thaw() -> None:
     """It lasts at most 0.2 s (docs/facts/tikv.md 2.3)."""
     world = simulate_world()
     old = world.pd.members[_get_leader(world)]
@@ -72,7 +72,7 @@ def test_a_short_pause_changes_nothing() -> None:
     assert (_get_leader(world), world.pd.elections.term) == (old, term)
 
 
-def test_resign_and_transfer() -> None:
+def test_resign_and_transfer_move_the_leader() -> None:
     """Both take half a second; a transfer goes to the named member, and is refused if no other member lives."""
     world = simulate_world()
     old = _get_leader(world)
@@ -140,7 +140,7 @@ def test_beats_come_every_ten_seconds_each_store_in_its_own_phase() -> None:
     assert len({round(min(t) % 10, 1) for t in beats.values()}) == 3
 
 
-def test_a_small_down_time_makes_healthy_stores_blink() -> None:
+def test_small_down_time_makes_healthy_stores_flap() -> None:
     """With max-store-down-time 5 s they are Up and Down, never Disconnected (docs/facts/tikv.md 5.3 row 44)."""
     world = simulate_world(30)
     world.pd.config.update_values({"schedule.max-store-down-time": "5s"})

@@ -186,7 +186,7 @@ def test_metrics_have_the_names_of_the_facts(still: SimServer) -> None:
 # -- orders ----------------------------------------------------------------------------------------------------------
 
 
-def test_scheduler_and_checker_orders(sim: SimServer) -> None:
+def test_scheduler_and_checker_commands_work(sim: SimServer) -> None:
     """Eviction, pause and removal; DELETE answers null."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         added = http.post("/schedulers", json={"name": "evict-leader-scheduler", "store_id": 4})
@@ -207,7 +207,7 @@ def test_scheduler_and_checker_orders(sim: SimServer) -> None:
         assert http.post("/schedulers", json={"name": "no-such-scheduler"}).status_code == 400
 
 
-def test_configuration_orders(sim: SimServer) -> None:
+def test_configuration_commands_apply_or_are_refused(sim: SimServer) -> None:
     """Lasting edits show, edits for a time do not, and wrong ones are refused."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         assert http.post("/config", json={"schedule.max-store-down-time": "1m"}).status_code == 200
@@ -221,7 +221,7 @@ def test_configuration_orders(sim: SimServer) -> None:
             assert http.post("/config", content=broken).status_code == 400
 
 
-def test_operators(sim: SimServer) -> None:
+def test_operators_are_listed_and_recorded(sim: SimServer) -> None:
     """`transfer-leader` has its own name for the store; an operator is listed while it runs, and recorded later."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         region = http.get("/regions/store/1?type=leader").json()["regions"][0]["id"]
@@ -233,7 +233,7 @@ def test_operators(sim: SimServer) -> None:
         assert "transfer leader from store 1 to store 4" in http.get("/operators/records").json()[0]
 
 
-def test_leader_orders(sim: SimServer) -> None:
+def test_leader_resigns_and_transfers(sim: SimServer) -> None:
     """The leader resigns, and transfers to a member."""
     old, to = _find_leader(sim), _find_follower(sim)
     with create_client() as http:
@@ -246,7 +246,7 @@ def test_leader_orders(sim: SimServer) -> None:
         assert http.post(f"{_find_url(sim)}{API_PREFIX}/leader/transfer/nobody").status_code == 500
 
 
-def test_a_store_is_not_let_go_where_too_few_would_be_left(sim: SimServer) -> None:
+def test_store_removal_is_refused_if_too_few_would_be_left(sim: SimServer) -> None:
     """There are three stores and three replicas."""
     with create_client(base_url=_find_url(sim) + API_PREFIX) as http:
         refused = http.delete("/store/4")
@@ -268,12 +268,12 @@ def test_unknown_paths_are_gos_own_404(still: SimServer, path: str) -> None:
     ["/store/x", "/regions/store/x", "/region/id/x", "/regions/key?limit=x", "/regions/key?format=hex&key=zz",
      "/stores?state=9", "/schedulers?status=x"],
 )  # fmt: skip
-def test_nonsense_is_a_400(still: SimServer, path: str) -> None:
+def test_malformed_request_gets_400(still: SimServer, path: str) -> None:
     """The status is never 500."""
     assert create_client().get(f"{_find_url(still)}{API_PREFIX}{path}").status_code == 400
 
 
-def test_wrong_methods_and_huge_bodies(still: SimServer) -> None:
+def test_wrong_method_gets_405_and_huge_body_413(still: SimServer) -> None:
     """The statuses are 405 and 413."""
     url = _find_url(still) + API_PREFIX
     assert create_client().put(f"{url}/stores").status_code == 405
@@ -283,7 +283,7 @@ def test_wrong_methods_and_huge_bodies(still: SimServer) -> None:
 # -- how asking fails ------------------------------------------------------------------------------------------------
 
 
-def test_followers_pass_on_what_they_cannot_answer(sim: SimServer) -> None:
+def test_followers_forward_requests_to_the_leader(sim: SimServer) -> None:
     """Every member gives the same answer; asked to handle it itself, a follower has no cluster."""
     urls = list(sim.addresses.pd.values())
     with create_client(headers={}) as http:
@@ -358,7 +358,7 @@ def test_without_quorum_no_leader_is_found_after_three_seconds(sim: SimServer) -
 
 
 @pytest.mark.thorough
-def test_many_ask_at_once_while_members_come_and_go(sim: SimServer) -> None:
+def test_concurrent_requests_survive_member_changes(sim: SimServer) -> None:
     """Every answer has a status that PD uses, or the connection ends."""
     seen: set[Any] = set()
     stop = threading.Event()

@@ -100,7 +100,7 @@ def test_grpc_paused_store_is_up_and_leads_nothing() -> None:
     assert world.pd.stores.get_state_name(world.pd.stores.metas[4]) == "Up"
 
 
-def test_cut_from_pd_only_keeps_its_leaders() -> None:
+def test_store_isolated_from_pd_keeps_its_leaders() -> None:
     """Its heartbeat ages until Disconnected; leaders and throughput do not change (docs/facts/tikv.md 2.3)."""
     world = simulate_world(30)
     store = world.find_container("tikv1")

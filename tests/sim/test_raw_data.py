@@ -54,7 +54,7 @@ def test_a_write_of_a_leader_that_is_replaced_may_or_may_not_be_applied(is_sent_
     assert (KEY in world.raw.committed) is is_sent_before_the_cut
 
 
-def test_a_follower_stands_still_while_it_is_cut_off() -> None:
+def test_isolated_follower_serves_stale_data() -> None:
     world = simulate_world(1)
     send(world, LEADER, b"1")
     revert = ACT_BY_NAME["isolate-peers"](advance(world, 5), [world.find_container("tikv1")], 1.0)

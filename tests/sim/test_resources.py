@@ -28,7 +28,7 @@ def test_counters_grow_at_the_rate_of_the_work() -> None:
     assert cpu.get_value(world.now) == stopped
 
 
-def test_memory_below_what_is_used_is_an_oom_kill() -> None:
+def test_memory_limit_below_usage_is_an_oom_kill() -> None:
     """The events are oom and die 137, and OOMKilled is set."""
     world = simulate_world(60)
     store, events = world.find_container("tikv1"), record_events(world)

@@ -22,7 +22,7 @@ from console.sim.wire.clock import SimClock
 from .wires import create_client, probe_port, split_url, wait_until
 
 
-def test_everything_is_gone_after_close() -> None:
+def test_close_releases_ports_folder_and_thread() -> None:
     """Ports refuse, the folder is removed and the thread ended; a second close is harmless, and calls are refused."""
     server = SimServer(seed=1, speed=5.0, warmup=5.0)
     where = server.start()
@@ -42,7 +42,7 @@ def test_everything_is_gone_after_close() -> None:
         server.call(lambda w: w.now)
 
 
-def test_many_live_beside_each_other(simulator: Callable[..., SimServer]) -> None:
+def test_several_servers_share_no_address(simulator: Callable[..., SimServer]) -> None:
     """They share no port, path or address."""
     servers = [simulator(seed=i) for i in range(4)]
     urls = [u for s in servers for u in (*s.addresses.pd.values(), *s.addresses.status.values())]
@@ -51,7 +51,7 @@ def test_many_live_beside_each_other(simulator: Callable[..., SimServer]) -> Non
     assert len({tuple(s.addresses.direct.values()) for s in servers}) == 4 or not servers[0].addresses.direct
 
 
-def test_time_runs_as_fast_as_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_time_runs_at_the_configured_speed(monkeypatch: pytest.MonkeyPatch) -> None:
     real_time = SimpleNamespace(monotonic=lambda: 50.0)
     monkeypatch.setattr("console.sim.wire.clock.time", real_time)
     world = World()
@@ -60,7 +60,7 @@ def test_time_runs_as_fast_as_told(monkeypatch: pytest.MonkeyPatch) -> None:
     assert clock.sync() - start == pytest.approx(3.0)
 
 
-def test_the_wall_clock_is_the_real_one_unless_told(simulator: Callable[..., SimServer]) -> None:
+def test_wall_clock_is_real_unless_an_epoch_is_set(simulator: Callable[..., SimServer]) -> None:
     """An epoch can be set for records that must not depend on the date."""
     before = time.time()
     wall_time = simulator(speed=1.0, warmup=0.0).call(lambda w: w.kernel.get_wall_time())
@@ -114,7 +114,7 @@ def test_clients_that_hang_up_leave_nothing(sim: SimServer) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_the_command_serves_until_it_is_told_to_end(number: int) -> None:
+def test_command_serves_until_it_is_signalled(number: int) -> None:
     """The command prints NAME=VALUE lines, ends with 0 and leaves nothing behind."""
     process = subprocess.Popen(
         [sys.executable, "-m", "console.cli.sim", "--seed", "5", "--speed", "5", "--stores", "4", "--project", "mylab"],
@@ -151,7 +151,7 @@ def test_the_command_serves_until_it_is_told_to_end(number: int) -> None:
                 pipe.close()
 
 
-def test_a_wrong_option_is_one_line(tmp_path: Path) -> None:
+def test_wrong_option_is_a_one_line_error(tmp_path: Path) -> None:
     """The exit code is 2, without a traceback."""
     done = subprocess.run(
         [sys.executable, "-m", "console.cli.sim", "--stores", "none"],

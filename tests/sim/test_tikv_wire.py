@@ -17,7 +17,7 @@ def _read_metrics(sim: SimServer, store: str = "tikv1") -> dict[str, float]:
     return {m[1]: float(m[2]) for m in re.finditer(r"^([a-z_]\S*) (\S+)$", text, re.MULTILINE)}
 
 
-def test_the_names_of_the_facts_are_there(sim: SimServer) -> None:
+def test_metrics_page_has_the_documented_names(sim: SimServer) -> None:
     """These are the metrics of docs/facts/tikv.md 3.2 that the physics changes."""
     found = set(_read_metrics(sim))
     names = {n.split("{")[0] for n in found}
@@ -92,7 +92,7 @@ def test_a_link_that_is_cut_is_seen_in_the_matrix(sim: SimServer) -> None:
     assert now[kept] == 0
 
 
-def test_configuration_and_regions(sim: SimServer) -> None:
+def test_status_port_serves_configuration_and_regions(sim: SimServer) -> None:
     """Posted values show, a region names its leader, and unknown paths answer `path not found`."""
     url = sim.addresses.status["tikv1"]
     with create_client(base_url=url) as http:

@@ -71,7 +71,7 @@ def test_percentiles_are_hdr_steps(us: int, seen: int) -> None:
     assert round_up_to_hdr(us) == seen
 
 
-def test_histogram_gives_back_what_it_was_given() -> None:
+def test_histogram_preserves_its_distribution() -> None:
     """Median, mean and tails of a log-normal distribution, single values, and merged counts are right."""
     from random import Random
 
@@ -154,7 +154,7 @@ def test_a_store_that_only_follows_is_not_missed() -> None:
     assert min(n for t, n in list_intervals(world) if t > fault) > 2000
 
 
-def test_errors_come_after_forty_seconds_and_updates_pretend() -> None:
+def test_read_errors_come_after_forty_seconds_and_updates_count_as_done() -> None:
     """The first READ_ERROR comes after 40.3..41 s; updates that waited as long count as done (docs/facts/tikv.md 0.4,
     4.4)."""
     world = simulate_world(30)
@@ -174,7 +174,7 @@ def test_errors_come_after_forty_seconds_and_updates_pretend() -> None:
     assert maximum[-1] > 40_000_000
 
 
-def test_a_restarted_client_forgets_what_it_complained_of() -> None:
+def test_restarted_client_drops_its_old_complaints() -> None:
     """After store and client were restarted, no complaint of the old client process continues."""
     world = simulate_world(30)
     finish_call(world, world.calls.kill(world.find_container("tikv1")))

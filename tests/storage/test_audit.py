@@ -149,7 +149,7 @@ async def find_fault(home: Path) -> str | None:
 
 
 @pytest.mark.parametrize("harm", HARMS)
-async def test_whatever_is_done_to_it_is_found_and_not_covered_by_what_comes_after(tmp_path: Path, harm: str) -> None:
+async def test_any_tampering_is_found_despite_later_rows(tmp_path: Path, harm: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
     assert await find_fault(tmp_path) is None
     do, said = HARMS[harm]
@@ -163,7 +163,7 @@ async def test_whatever_is_done_to_it_is_found_and_not_covered_by_what_comes_aft
     assert await find_fault(tmp_path) is not None
 
 
-async def test_a_console_that_died_between_row_and_head_is_no_forger(tmp_path: Path) -> None:
+async def test_crash_between_row_and_head_is_not_tampering(tmp_path: Path) -> None:
     await write_rows(tmp_path, 3)
     before = (tmp_path / HEAD_FILE).read_text()
     await write_rows(tmp_path, 1)
@@ -173,7 +173,7 @@ async def test_a_console_that_died_between_row_and_head_is_no_forger(tmp_path: P
     assert await find_fault(tmp_path) is None
 
 
-async def test_a_log_from_before_the_key_goes_on_sealed(tmp_path: Path) -> None:
+async def test_log_from_before_the_key_continues_sealed(tmp_path: Path) -> None:
     async with open_database(tmp_path):
         pass
     with open_by_hand(tmp_path) as connection:
@@ -202,7 +202,7 @@ async def test_two_processes_write_one_chain(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("harm", ["truncated", "removed", "dropped", "deleted", "key gone"])
-async def test_a_loss_that_is_accepted_is_said_and_the_log_goes_on(tmp_path: Path, harm: str) -> None:
+async def test_accepted_loss_is_recorded_and_the_log_continues(tmp_path: Path, harm: str) -> None:
     await write_rows(tmp_path, ROW_COUNT)
     HARMS[harm][0](tmp_path)
     async with open_database(tmp_path) as db:
@@ -217,7 +217,7 @@ async def test_a_loss_that_is_accepted_is_said_and_the_log_goes_on(tmp_path: Pat
     assert await find_fault(tmp_path) is not None
 
 
-async def test_rows_of_one_intent_have_one_word(tmp_path: Path) -> None:
+async def test_rows_of_one_intent_share_a_correlation_id(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         with use_correlation_id() as word:
             await audit.append(db, "ann", "inject", {})

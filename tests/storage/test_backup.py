@@ -22,7 +22,7 @@ def build_injection() -> Injection:
     return Injection("a1", "lab/1", "kill", (Target("tikv1", "c1", "lab-tikv1-1", "x"),), undo=undo, owner="console x")
 
 
-async def test_a_copy_is_whole_private_and_never_over_another(tmp_path: Path) -> None:
+async def test_backup_is_complete_private_and_never_overwrites(tmp_path: Path) -> None:
     """The copy is one file, although another connection has the database open and writes to it (WAL)."""
     db = await Database.open(tmp_path / "console.db")
     await Journal(db, "lab/1").begin(build_injection())
@@ -46,7 +46,7 @@ async def test_a_copy_is_whole_private_and_never_over_another(tmp_path: Path) ->
     await db.close()
 
 
-async def test_everything_and_no_secret(tmp_path: Path) -> None:
+async def test_export_has_all_tables_and_no_secret(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     await Journal(db, "lab/1").begin(build_injection())
     await audit.append(db, "ann", "note", {"why": "x"})
@@ -62,7 +62,7 @@ async def test_everything_and_no_secret(tmp_path: Path) -> None:
     await db.close()
 
 
-def test_from_the_command_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_backup_command_writes_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     copy, data = tmp_path / "copy.db", tmp_path / "all.json"
     assert command(["backup", str(copy)]) == 0
     assert command(["backup", str(copy)]) == 2

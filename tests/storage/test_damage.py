@@ -71,7 +71,7 @@ def normalize_rows(rows: dict[str, list[dict[str, object]]]) -> dict[str, list[s
     return {table: sorted(map(str, rows[table])) for table in rows}
 
 
-async def test_page_by_page_is_the_same_as_by_sqlite(tmp_path: Path) -> None:
+async def test_page_reader_gives_the_same_rows_as_sqlite(tmp_path: Path) -> None:
     """A healthy file gives the same rows: every table, every type of value, and rows larger than a page."""
     image = await create_journal(tmp_path)
     db = await Database.open_in(tmp_path)
@@ -99,7 +99,7 @@ def test_no_two_tables_look_alike() -> None:
 
 
 @pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS)
-async def test_what_can_be_read_goes_on(tmp_path: Path, harm: Impact) -> None:
+async def test_readable_rows_survive_the_damage(tmp_path: Path, harm: Impact) -> None:
     image = await create_journal(tmp_path)
     harm(image)
     (tmp_path / DATABASE_FILE).write_bytes(image)
@@ -121,7 +121,7 @@ async def test_what_can_be_read_goes_on(tmp_path: Path, harm: Impact) -> None:
     await db.close()
 
 
-async def test_nothing_can_be_read_at_all(tmp_path: Path) -> None:
+async def test_unreadable_database_is_reported(tmp_path: Path) -> None:
     (tmp_path / DATABASE_FILE).write_bytes(b"this is no database" * 100)
     db = await Database.open_in(tmp_path)
     (damage,) = await list_unacknowledged_damages(db)
@@ -130,7 +130,7 @@ async def test_nothing_can_be_read_at_all(tmp_path: Path) -> None:
     await db.close()
 
 
-async def test_it_is_said_until_a_human_has_looked(tmp_path: Path) -> None:
+async def test_damage_is_reported_until_acknowledged(tmp_path: Path) -> None:
     (tmp_path / DATABASE_FILE).write_bytes(b"\xff" * 9000)
     for _ in range(2):
         db = await Database.open_in(tmp_path)
@@ -143,7 +143,7 @@ async def test_it_is_said_until_a_human_has_looked(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", range(3))
-async def test_broken_off_at_any_step(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int) -> None:
+async def test_interrupted_rebuild_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, step: int) -> None:
     """A process dies while it replaces the file: the next one continues, and nothing is lost."""
     image = await create_journal(tmp_path)
     image[:100] = bytes(100)
@@ -173,7 +173,9 @@ async def test_broken_off_at_any_step(tmp_path: Path, monkeypatch: pytest.Monkey
     await db.close()
 
 
-async def test_another_console_has_it_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_file_is_not_replaced_while_another_console_has_it_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The file is not replaced while another process has it open: until then a copy is read."""
     from console.storage import database as opening
 
@@ -193,7 +195,7 @@ async def test_another_console_has_it_open(tmp_path: Path, monkeypatch: pytest.M
     await db.close()
 
 
-def test_of_two_copies_the_live_one_counts(tmp_path: Path) -> None:
+def test_live_copy_of_a_row_wins(tmp_path: Path) -> None:
     """An unused page may hold an older copy of a row. The live one wins, because a second revert does no harm."""
     row: list[Value] = ["a", "lab", "kill", "[]", "{}", "reverted", 1.0, 2.0, "o", "b", 3.0, "{}", "", "[]", 0.0]
     for order in (1, -1):

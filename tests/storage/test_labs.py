@@ -39,19 +39,19 @@ async def begin_injection(db: Database, lab: KnownLab, state: InjectionState = I
     await Journal(db, lab.id).begin(injection)
 
 
-async def test_a_lab_is_where_it_was_last_seen(db: Database) -> None:
+async def test_lab_keeps_its_latest_engine_url(db: Database) -> None:
     assert await list_labs(db) == [FIRST_LAB, SECOND_LAB]
     await remember_lab(db, FIRST_LAB.id, "tcp://moved:2376", "one")
     assert [lab.engine_url for lab in await list_labs(db)] == ["tcp://moved:2376", "ssh://two"]
 
 
-async def test_what_has_something_to_revert(db: Database) -> None:
+async def test_labs_with_live_injections_are_listed(db: Database) -> None:
     await begin_injection(db, FIRST_LAB, InjectionState.REVERTED)
     await begin_injection(db, SECOND_LAB, InjectionState.PARTIAL)
     assert await list_labs_with_live(db) == [SECOND_LAB]
 
 
-async def test_what_is_disarmed(db: Database) -> None:
+async def test_disarmed_labs_are_listed(db: Database) -> None:
     assert await list_disarmed_labs(db) == []
     await set_disarmed(db, SECOND_LAB.id, True, "kill switch", "tester")
     assert await list_disarmed_labs(db) == [SECOND_LAB]
@@ -59,7 +59,7 @@ async def test_what_is_disarmed(db: Database) -> None:
     assert await list_disarmed_labs(db) == []
 
 
-async def test_where_an_engine_is(db: Database) -> None:
+async def test_engine_url_is_found_by_lab_or_project(db: Database) -> None:
     assert await find_engine_url(db, SECOND_LAB.id, "") == "ssh://two"
     assert await find_engine_url(db, "another/one", "one") == "unix:///one.sock", "by its project, where the id is new"
     assert await find_engine_url(db, "another/three", "three") is None
@@ -69,7 +69,7 @@ async def test_where_an_engine_is(db: Database) -> None:
     ("column", "text", "revertible"),
     [("state", "sublimated", True), ("targets", "{", True), ("params", "[1]", True), ("undo", '{"cont', False)],
 )
-async def test_a_damaged_row_is_for_a_human_and_hides_no_other(
+async def test_damaged_row_needs_an_operator_and_hides_no_other(
     db: Database, column: str, text: str, revertible: bool
 ) -> None:
     """The injection can be reverted as long as its `undo` is readable."""
@@ -85,7 +85,7 @@ async def test_a_damaged_row_is_for_a_human_and_hides_no_other(
     assert damaged.state.stuck or column in ("targets", "params")
 
 
-async def test_a_row_that_the_log_cannot_take_is_told(db: Database) -> None:
+async def test_failed_audit_write_is_reported(db: Database) -> None:
     """A failed row stops no revert, and is reported."""
     trail, said = AuditTrail(db, "tester"), list[str]()
     trail.failed = said.append
@@ -96,13 +96,13 @@ async def test_a_row_that_the_log_cannot_take_is_told(db: Database) -> None:
     assert str(db.path) in said[0]
 
 
-async def test_nobody_asked_to_be_told_so_the_log_is(db: Database, caplog: pytest.LogCaptureFixture) -> None:
+async def test_failed_audit_write_is_logged_without_a_listener(db: Database, caplog: pytest.LogCaptureFixture) -> None:
     await db.close()
     assert not await AuditTrail(db, "tester").append("revert", {})
     assert "the audit log could not be written" in caplog.text
 
 
-async def test_what_was_written_is_one_chain_and_holds_no_secret(db: Database) -> None:
+async def test_audit_rows_form_one_chain_without_secrets(db: Database) -> None:
     trail = AuditTrail(db, "tester")
     for number in range(3):
         await trail.append("arm", {"n": number, "reason": "token=verysecretindeed"})

@@ -54,7 +54,7 @@ async def read_mode(db: Database) -> str:
     return str((await db.fetch_rows("PRAGMA journal_mode"))[0][0])
 
 
-async def test_nothing_is_written_ahead_there(tmp_path: Path, on_nfs: None) -> None:
+async def test_network_drive_uses_no_wal(tmp_path: Path, on_nfs: None) -> None:
     first, second = await Database.open_in(tmp_path), await Database.open_in(tmp_path)
     assert await read_mode(first) == "delete"
 
@@ -70,9 +70,7 @@ async def test_nothing_is_written_ahead_there(tmp_path: Path, on_nfs: None) -> N
     assert not {f"{DATABASE_FILE}-wal", f"{DATABASE_FILE}-shm"} & set(os.listdir(tmp_path))
 
 
-async def test_a_database_that_was_written_ahead_is_changed_once_nobody_else_uses_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_wal_database_is_converted_once_it_is_unused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     older = await Database.open_in(tmp_path)
     assert await read_mode(older) == "wal"
     monkeypatch.setattr(connection, "find_network_type", lambda _: "nfs4")

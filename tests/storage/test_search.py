@@ -40,7 +40,7 @@ async def find_names(db: Database, question: str) -> list[tuple[str, str]]:
     return [(f.where.value, f.name) for f in await search_texts(db, question)]
 
 
-async def test_all_words_by_their_beginnings_newest_first(db: Database) -> None:
+async def test_search_matches_all_prefixes_newest_first(db: Database) -> None:
     assert await find_names(db, "DISK chan") == [("audit", "3"), ("audit", "2"), ("audit", "1")]
     assert await find_names(db, "disk tikv1") == [("audit", "2")]
     assert await find_names(db, "ubertrag") == [("history", "T1")]
@@ -49,7 +49,7 @@ async def test_all_words_by_their_beginnings_newest_first(db: Database) -> None:
     assert found.snippet == "The Übertragung was full of duplicates"
 
 
-async def test_the_index_follows_what_changes(db: Database) -> None:
+async def test_index_follows_changes(db: Database) -> None:
     await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, evidence=["it exited", "its lease ran out"]))
     assert await find_names(db, "lease") == [("ticket", "T1")]
     await db.execute("DELETE FROM audit WHERE seq = 2")
@@ -60,12 +60,12 @@ async def test_the_index_follows_what_changes(db: Database) -> None:
 @pytest.mark.parametrize(
     "typed", ["", '"', "*", "AND", "NEAR(", 'a" OR "b', "-", "nil:*", "(", "col:x", "\x00", "é" * 999]
 )
-async def test_whatever_is_typed_is_no_operator_and_no_error(db: Database, typed: str) -> None:
+async def test_query_text_is_never_an_operator_or_an_error(db: Database, typed: str) -> None:
     assert await search_texts(db, typed) == []
 
 
 @pytest.mark.parametrize("harm", ["DROP TABLE search_audit", "DROP TRIGGER search_audit_insert"])
-async def test_an_index_that_is_gone_is_made_anew(db: Database, tmp_path: Path, harm: str) -> None:
+async def test_missing_index_is_rebuilt(db: Database, tmp_path: Path, harm: str) -> None:
     with closing(sqlite3.connect(tmp_path / DATABASE_FILE)) as connection:
         connection.execute(harm)
     again = await Database.open_in(tmp_path)
@@ -74,7 +74,7 @@ async def test_an_index_that_is_gone_is_made_anew(db: Database, tmp_path: Path, 
     await again.close()
 
 
-async def test_a_table_that_is_gone_is_one_line(db: Database) -> None:
+async def test_missing_table_is_a_one_line_error(db: Database) -> None:
     await db.execute("DROP TABLE search_reports")
     with pytest.raises(StorageError, match="report texts cannot be searched"):
         await search_texts(db, "disk")

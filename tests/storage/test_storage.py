@@ -91,7 +91,7 @@ async def test_a_busy_event_loop_does_not_lock_others_out(db: Database) -> None:
 
 
 @pytest.mark.parametrize("event", InjectionEvent)
-async def test_the_journal_allows_what_the_table_allows(db: Database, event: InjectionEvent) -> None:
+async def test_journal_allows_only_the_transitions_of_the_table(db: Database, event: InjectionEvent) -> None:
     """It refuses an event in any other state than the table's, and then keeps the state."""
     journal = Journal(db, "lab/1")
     for before in InjectionState:
@@ -141,7 +141,7 @@ async def test_parallel_transitions_do_not_mix(db: Database) -> None:
     assert len(await journal.list_live()) == 20
 
 
-async def test_a_second_process_sees_it_at_once(db: Database) -> None:
+async def test_second_process_sees_a_write_at_once(db: Database) -> None:
     await Journal(db, "lab/1").begin(build_injection())
     other = sqlite3.connect(db.path)
     assert other.execute("SELECT state FROM injections").fetchall() == [("intent",)]
@@ -152,7 +152,7 @@ async def test_the_file_is_private(db: Database) -> None:
     assert stat.S_IMODE(os.stat(db.path).st_mode) == 0o600
 
 
-async def test_a_file_that_cannot_be_written_is_one_line(tmp_path: Path) -> None:
+async def test_unwritable_file_is_a_one_line_error(tmp_path: Path) -> None:
     (tmp_path / "dir").mkdir()
     with pytest.raises(StorageError, match="dir"):
         await Database.open(tmp_path / "dir")
@@ -191,7 +191,7 @@ async def test_a_failed_transaction_leaves_nothing(db: Database) -> None:
     assert len(list_steps(db.path, "a1")) == 1
 
 
-async def test_the_lever_stays_where_it_was_put(db: Database) -> None:
+async def test_arming_state_is_persisted(db: Database) -> None:
     assert not (await read_arming(db, "lab/1")).disarmed
     await set_disarmed(db, "lab/1", True, "kill switch", "ann")
     lever = await read_arming(db, "lab/1")
@@ -231,7 +231,7 @@ async def test_the_audit_log_has_no_secret(db: Database) -> None:
     assert "verysecret1" not in (await audit.read_rows(db))[0].data
 
 
-async def test_what_lived_in_a_dead_consoles_simulation_is_gone_with_it(db: Database) -> None:
+async def test_injections_of_an_ended_simulation_are_closed(db: Database) -> None:
     lab = f"{EMBEDDED_PREFIX}1234/sim"
     await remember_lab(db, lab, "unix:///gone.sock", "sim")
     await remember_lab(db, "real/lab", "unix:///var/run/docker.sock", "lab")
@@ -245,7 +245,7 @@ async def test_what_lived_in_a_dead_consoles_simulation_is_gone_with_it(db: Data
 
 
 @pytest.mark.thorough
-async def test_whoever_only_looks_takes_nothing_from_a_process_that_writes(tmp_path: Path) -> None:
+async def test_reader_process_loses_no_write_of_another(tmp_path: Path) -> None:
     """Two connections are in one process, and a second process opens and closes the file: every write is seen.
 
     Opening the file by hand beside SQLite would drop this process's locks when it is closed again.

@@ -44,7 +44,7 @@ async def test_two_consoles_and_a_restart_make_one_ticket_of_one_incident(tmp_pa
     await second.close()
 
 
-async def test_error_that_is_back_reopens_its_ticket_and_other_error_has_its_own(db: Database) -> None:
+async def test_recurring_error_reopens_its_ticket_and_another_gets_its_own(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_end(db, "ann", "T1", 1010.0, "well")
     assert await tickets.record_incident(db, "ann", replace(EXIT_SIGHTING, began_wall=2000.0, record="r2")) == "T1"
@@ -71,7 +71,7 @@ async def test_a_held_ticket_stays_until_a_human_resolves_it(db: Database) -> No
     assert await tickets.list_tickets(db, unresolved=True) == []
 
 
-async def test_an_answer_says_so_and_takes_nobody_off_it(db: Database) -> None:
+async def test_diagnosis_updates_the_ticket_and_keeps_its_acknowledgement(db: Database) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
     await tickets.record_diagnosis(db, "T1", "rules", {"fault": "kill"})
     assert (await tickets.list_tickets(db))[0].state is TicketState.DIAGNOSED
@@ -90,7 +90,7 @@ async def test_an_answer_says_so_and_takes_nobody_off_it(db: Database) -> None:
         ("T1", [TicketAct.RESOLVE, TicketAct.ACK], "T1 is resolved"),
     ],
 )
-async def test_what_cannot_be_done_is_one_sentence_and_changes_nothing(
+async def test_invalid_ticket_action_is_refused_and_changes_nothing(
     db: Database, ticket: str, acts: list[TicketAct], said: str
 ) -> None:
     await tickets.record_incident(db, "ann", EXIT_SIGHTING)
@@ -102,7 +102,7 @@ async def test_what_cannot_be_done_is_one_sentence_and_changes_nothing(
     assert (await tickets.list_tickets(db), await list_events(db, "T1")) == before
 
 
-async def test_the_likest_earlier_ones_come_first(db: Database) -> None:
+async def test_most_similar_tickets_come_first(db: Database) -> None:
     for other in (
         replace(EXIT_SIGHTING, symptom="paused"),
         EXIT_SIGHTING,

@@ -68,7 +68,7 @@ async def test_a_full_disk_is_no_damage(small_disk: SmallDisk, repair: bool) -> 
     await db.close()
 
 
-async def test_a_disk_that_fills_up_meanwhile(small_disk: SmallDisk) -> None:
+async def test_disk_that_fills_later_keeps_the_journal_readable(small_disk: SmallDisk) -> None:
     db = await Database.open_in(small_disk.folder)
     journal = Journal(db, "lab/1")
     await journal.begin(build_injection("a"))
@@ -80,7 +80,7 @@ async def test_a_disk_that_fills_up_meanwhile(small_disk: SmallDisk) -> None:
     await db.close()
 
 
-async def test_a_folder_that_may_only_be_read(small_disk: SmallDisk) -> None:
+async def test_read_only_folder_is_reported_unwritable(small_disk: SmallDisk) -> None:
     await create_journal(small_disk.folder, "a")
     await add_to_wal(small_disk.folder, "b")
     small_disk.read_only()
@@ -89,12 +89,12 @@ async def test_a_folder_that_may_only_be_read(small_disk: SmallDisk) -> None:
     await db.close()
 
 
-async def test_nothing_there_and_nothing_can_be(small_disk: SmallDisk) -> None:
+async def test_unwritable_folder_without_a_database_can_be_opened(small_disk: SmallDisk) -> None:
     small_disk.read_only()
     await (await open_unwritable(small_disk.folder)).close()
 
 
-async def test_a_journal_that_somebody_keeps_for_himself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_locked_journal_does_not_prevent_a_revert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A process that hangs with the file locked does not prevent a revert."""
     monkeypatch.setattr(connection, "BUSY_TIMEOUT_S", 0.05)
     monkeypatch.setattr(opening, "BUSY_TIMEOUT_S", 0.05)
@@ -109,7 +109,7 @@ async def test_a_journal_that_somebody_keeps_for_himself(tmp_path: Path, monkeyp
     await db.close()
 
 
-async def test_how_a_revert_ended_is_kept_until_it_can_be_written(small_disk: SmallDisk) -> None:
+async def test_revert_result_is_kept_until_it_can_be_written(small_disk: SmallDisk) -> None:
     """The process that reverted remembers it, and writes it as soon as there is room."""
     from console.model.fault import InjectionEvent
 

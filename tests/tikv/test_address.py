@@ -35,12 +35,12 @@ class AddressedContainer:
         ("", "", None),
     ],
 )
-def test_split(address: str, host: str, port: int | None) -> None:
+def test_address_is_split_into_host_and_port(address: str, host: str, port: int | None) -> None:
     assert split_address(address) == (host, port)
     assert get_host(address) == host
 
 
-def test_joined_is_the_inverse_of_split() -> None:
+def test_join_is_the_inverse_of_split() -> None:
     for address in ("tikv0:20160", "[fd00::7]:20160", "plain"):
         assert join_address(*split_address(address)) == address
 
@@ -57,7 +57,7 @@ def test_joined_is_the_inverse_of_split() -> None:
         ("storage-node-0:20160", "storage-node-0"),
     ],
 )
-def test_what_an_address_says_by_itself(address: str, name: str) -> None:
+def test_name_is_derived_from_the_address(address: str, name: str) -> None:
     assert name_by_address(address) == name
 
 
@@ -82,10 +82,10 @@ KNOWN_CONTAINERS = (
         ("elsewhere:20160", None),
     ],
 )
-def test_what_is_reached_there(address: str, component: str | None) -> None:
+def test_component_is_found_by_its_address(address: str, component: str | None) -> None:
     assert find_component_at(address, KNOWN_CONTAINERS) == component
 
 
-def test_what_cannot_be_joined_keeps_the_name_its_address_gives() -> None:
+def test_unmatched_address_keeps_its_derived_name() -> None:
     assert resolve_component("node:20199", KNOWN_CONTAINERS) == "node"
     assert resolve_component("operator-tikv-tikv7-1:20160", KNOWN_CONTAINERS) == "tikv7"

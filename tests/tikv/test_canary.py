@@ -48,7 +48,7 @@ def build_client(*command: str, pd: tuple[str, ...] = ("pd0:2379",)) -> LoadClie
     return LoadClient("c1", "ycsb", command, pd)
 
 
-async def test_written_read_and_removed() -> None:
+async def test_canary_is_written_read_and_removed() -> None:
     access, canary = Access(build_client("-p", "tikv.pd=pd0:2379,pd1:2379", "-p", "tikv.type=txn")), Canary()
     await canary.write(access)
     assert (await canary.read(access))[0] is True
@@ -57,7 +57,7 @@ async def test_written_read_and_removed() -> None:
     assert "-p tikv.pd=pd0:2379 -p tikv.type=txn" in access.commands[0]
 
 
-async def test_a_lost_record_is_told() -> None:
+async def test_lost_record_is_reported() -> None:
     access, canary = Access(build_client()), Canary()
     await canary.write(access)
     access.lost = 2
@@ -66,7 +66,7 @@ async def test_a_lost_record_is_told() -> None:
     assert "2 of 8" in why
 
 
-def test_pd_is_where_the_console_knows_it_when_the_command_does_not_say() -> None:
+def test_client_flags_default_to_the_known_pd() -> None:
     assert build_client_flags(build_client("sh", "-c", "exec go-ycsb run tikv $COMMON")) == "-p tikv.pd=pd0:2379"
     assert build_client_flags(build_client(pd=())) == ""
     assert build_client_flags(build_client("-p", "tikv.pd=$(reboot)", pd=("pd1:2379",))) == "-p tikv.pd=pd1:2379"
@@ -81,7 +81,7 @@ def test_pd_is_where_the_console_knows_it_when_the_command_does_not_say() -> Non
         (Access(build_client(), fails="the engine is away"), "the engine is away"),
     ],
 )
-async def test_what_cannot_be_asked_is_said(access: Access, why: str) -> None:
+async def test_failed_canary_read_gives_its_reason(access: Access, why: str) -> None:
     with pytest.raises(CanaryError, match=re.escape(why)):
         await Canary().write(access)
     intact, said = await Canary().read(access)

@@ -19,13 +19,13 @@ SHELL_COMMAND = (
 )
 
 
-def test_variables_of_the_container_are_put_in() -> None:
+def test_container_variables_are_expanded() -> None:
     found = split_command(["/bin/sh", "-c", SHELL_COMMAND], {"NAME": "tikv7"})
     assert list_advertised_addresses(found) == ("tikv7:20160", "tikv7:20180")
     assert find_program_role("somebody/image", found) is Role.STORE
 
 
-def test_an_address_that_stays_a_variable_is_none() -> None:
+def test_unexpanded_address_is_ignored() -> None:
     assert list_advertised_addresses(split_command(["/bin/sh", "-c", SHELL_COMMAND])) == ()
 
 
@@ -43,7 +43,7 @@ def test_an_address_that_stays_a_variable_is_none() -> None:
         ("tikvlike/server", (), Role.OTHER),
     ],
 )
-def test_roles(image: str, command: tuple[str, ...], role: Role) -> None:
+def test_role_is_found_by_image_and_command(image: str, command: tuple[str, ...], role: Role) -> None:
     assert find_program_role(image, command) is role
 
 
@@ -55,7 +55,7 @@ def test_in_microservice_mode_only_the_api_service_is_a_member(service: str, rol
     assert find_program_role("pingcap/pd:v8.5.5", ["/pd-server", "services", service, "--name=pd0"]) is role
 
 
-def test_flags_with_and_without_an_equals_sign() -> None:
+def test_flags_are_read_with_and_without_an_equals_sign() -> None:
     command = split_command(
         ["pd-server", "--name", "pd-0", "--advertise-client-urls=http://10.0.0.1:2379,http://h:2379"]
     )
@@ -63,7 +63,7 @@ def test_flags_with_and_without_an_equals_sign() -> None:
     assert list_advertised_addresses(command) == ("10.0.0.1:2379", "h:2379")
 
 
-def test_properties_of_go_ycsb() -> None:
+def test_go_ycsb_properties_are_read() -> None:
     script = "go-ycsb load tikv $COMMON && exec go-ycsb run tikv -P workloads/workloada $COMMON -p threadcount=8"
     command = split_command(["sh", "-c", script], {"COMMON": "-p tikv.pd=pd0:2379,pd1:2379 -p tikv.type=raw"})
     found = read_ycsb_properties(command)

@@ -83,7 +83,7 @@ def summarize(text: str) -> str | None:
     ],
     ids=lambda value: value[-30:],
 )
-def test_a_crash_is_told_by_its_message_and_place(output: str, summary: str) -> None:
+def test_crash_is_summarized_by_its_message_and_location(output: str, summary: str) -> None:
     assert summarize(output) == summary
 
 
@@ -97,7 +97,7 @@ def test_a_crash_is_told_by_its_message_and_place(output: str, summary: str) -> 
         log("10:00:00", "FATAL", '["lock is held"]') + log("10:00:09", "INFO", '["the first process goes on"]'),
     ],
 )
-def test_what_a_server_survives_is_no_crash(output: str) -> None:
+def test_survived_error_is_no_crash(output: str) -> None:
     assert summarize(output) is None
 
 

@@ -66,7 +66,7 @@ async def test_credentials_of_the_address_are_sent_and_no_compression_is_asked_f
     await connections.close()
 
 
-async def test_requests_that_were_cancelled_take_no_connection_with_them(answering: Answering) -> None:
+async def test_cancelled_requests_leak_no_connection(answering: Answering) -> None:
     """A busy host cancels many requests with a deadline, more often than there are connections."""
     connections, url = HttpConnections(NO_TLS, at_once=1), f"http://{await answering(WHOLE_ANSWER)}/"
     for _ in range(4):
@@ -87,7 +87,7 @@ async def test_requests_that_were_cancelled_take_no_connection_with_them(answeri
         (b"what?\r\n\r\n", "RemoteProtocolError"),
     ],
 )
-async def test_what_is_no_answer_has_the_name_of_the_record(answering: Answering, said: bytes, name: str) -> None:
+async def test_request_error_has_its_recorded_name(answering: Answering, said: bytes, name: str) -> None:
     connections = HttpConnections(NO_TLS)
     with pytest.raises(HttpError) as error:
         await read_whole(connections, f"http://{await answering(said)}/")

@@ -22,7 +22,7 @@ from console.tikv.names import extract_service_name, guess_role
         ("tikv-grafana-1", "tikv-grafana-1"),
     ],
 )
-def test_service_of(container: str, service: str) -> None:
+def test_service_is_extracted_from_the_container_name(container: str, service: str) -> None:
     assert extract_service_name(container) == service
 
 
@@ -30,7 +30,7 @@ def test_the_project_part_is_never_a_store() -> None:
     assert guess_role(extract_service_name("tikv-prometheus-1")) is Role.OTHER
 
 
-def test_roles() -> None:
+def test_role_is_guessed_from_the_service() -> None:
     assert [guess_role(s) for s in ("pd0", "tikv9", "ycsb", "go-ycsb", "grafana")] == [
         Role.PD,
         Role.STORE,
@@ -40,5 +40,5 @@ def test_roles() -> None:
     ]
 
 
-def test_natural_order() -> None:
+def test_names_sort_in_natural_order() -> None:
     assert sorted(["tikv10", "tikv2", "tikv1"], key=natural_sort_key) == ["tikv1", "tikv2", "tikv10"]

@@ -75,7 +75,7 @@ async def test_every_outcome_is_a_value(raw: bytes, status: int, body: object, e
     assert (answer.status, answer.body, answer.error) == (status, body, error)
 
 
-async def test_silence_and_refusal_are_told_apart() -> None:
+async def test_timeout_and_refusal_are_distinguished() -> None:
     async with serve_handler(answer_always(None)) as url:
         client = PdClient(use_fixed_members({"pd0": url}), deadline_s=0.2)
         assert (await client.request_member("pd0", url, "GET", "/x")).error == "ReadTimeout"
@@ -87,7 +87,7 @@ async def test_silence_and_refusal_are_told_apart() -> None:
 
 
 @pytest.mark.parametrize(("regions", "space"), [(0, ""), (5, "\n  "), (100_000, "\n  "), (100_000, "")])
-async def test_of_a_list_of_any_length_the_count_is_had(regions: int, space: str) -> None:
+async def test_count_is_read_from_a_list_of_any_length(regions: int, space: str) -> None:
     listed = b",".join([b'{"id": 1, "start_key": "00", "epoch": {"version": 1}, "peers": []}'] * regions)
     said = f'{{{space}"count": {regions},{space}"regions": ['.encode() + listed + b"]}"
     async with serve_handler(answer_always(build_http_response(200, said))) as url:
@@ -110,7 +110,7 @@ async def test_an_answer_without_end_is_cut_off() -> None:
     assert "more than 8 MB" in answer.message
 
 
-async def test_the_first_that_decides_and_from_then_on_first() -> None:
+async def test_first_deciding_member_is_preferred_afterwards() -> None:
     asked: list[str] = []
 
     def build_handler(name: str, raw: bytes) -> Handler:
@@ -131,7 +131,7 @@ async def test_the_first_that_decides_and_from_then_on_first() -> None:
     assert asked == ["pd0", "pd1", "pd1"]
 
 
-async def test_a_mistake_of_the_question_is_not_asked_of_everybody() -> None:
+async def test_client_error_is_not_retried_on_other_members() -> None:
     async with serve_handler(answer_always(build_http_response(404, b"no such store"))) as url:
         client = PdClient(use_fixed_members({"pd0": url, "pd1": "http://127.0.0.1:9"}))
         answer = await client.request_any("GET", "/store/9")
@@ -139,7 +139,7 @@ async def test_a_mistake_of_the_question_is_not_asked_of_everybody() -> None:
     assert (answer.member, answer.status) == ("pd0", 404)
 
 
-async def test_nobody_to_ask() -> None:
+async def test_request_without_a_running_member_fails() -> None:
     answer = await PdClient(use_fixed_members({})).request_any("GET", "/stores")
     assert not answer.ok
     assert "no running PD member" in answer.failure

@@ -23,7 +23,7 @@ def read_sample(request: str) -> Any:
     return json.loads(match[1])
 
 
-def test_stores() -> None:
+def test_stores_are_reduced() -> None:
     (row,) = pd.reduce_stores({"count": 1, "stores": [read_sample("GET /pd/api/v1/store/1")]})
     assert (row["id"], row["addr"], row["state"]) == (1, "127.0.0.1:21161", "Up")
     assert (row["last_heartbeat"], row["leaders"], row["regions"]) == (1795176846871033098, 4, 12)
@@ -35,7 +35,7 @@ def test_zero_values_that_pd_leaves_out_are_zero() -> None:
     assert (row["leaders"], row["regions"]) == (0, 0)
 
 
-def test_members_health_leader() -> None:
+def test_members_health_and_leader_are_reduced() -> None:
     members = pd.reduce_members(read_sample("GET /pd/api/v1/members"))
     urls = members.pop("members")
     assert members == {"leader": "pd3", "etcd_leader": "pd3", "n": 3}
@@ -45,7 +45,7 @@ def test_members_health_leader() -> None:
     assert pd.reduce_leader(read_sample("GET /pd/api/v1/leader")) == {"name": "pd3"}
 
 
-def test_an_election() -> None:
+def test_election_reduces_to_no_leader() -> None:
     assert pd.reduce_members({"members": [{}, {}, {}], "leader": {}}) == {
         "leader": None,
         "etcd_leader": None,
@@ -55,7 +55,7 @@ def test_an_election() -> None:
     assert pd.reduce_leader(None) is None
 
 
-def test_regions() -> None:
+def test_region_statistics_are_reduced() -> None:
     assert pd.reduce_regions(read_sample("GET /pd/api/v1/stats/region")) == {
         "count": 12,
         "leaders": {"1": 4, "2": 4, "3": 4},
@@ -104,7 +104,7 @@ def test_temporary_limits_are_read_from_etcd() -> None:
     assert query == {"key": b"/config/ttl/", "range_end": b"/config/ttl0"}
 
 
-def test_scores_of_links_without_the_healthy_ones() -> None:
+def test_link_scores_leave_out_healthy_links() -> None:
     store = {"store": {"id": 1, "address": "a:1"}, "status": {"network_slow_score": {"4": 25, "7": 1, "9": "x"}}}
     (row,) = pd.reduce_stores({"stores": [store]})
     assert row["net_slow"] == {"4": 25}

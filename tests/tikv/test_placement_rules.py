@@ -33,7 +33,7 @@ TABLE = {"group_id": "table", "start_key": "7480", "end_key": "7481"}
         ([DEFAULT, build_rule("tiflash", 1, "learner", **TABLE)], None, [3]),
     ],
 )
-def test_the_voters_of_each_range(rules: list[dict], groups: list[dict] | None, counts: list[int]) -> None:
+def test_voters_are_counted_for_each_range(rules: list[dict], groups: list[dict] | None, counts: list[int]) -> None:
     assert [layout.count for layout in parse_placement(rules, groups, LABELS).layouts] == counts
 
 

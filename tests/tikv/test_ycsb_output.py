@@ -42,7 +42,7 @@ def format_json(blocks: list[list[str]]) -> str:
     return json.dumps([dict(zip(COLUMN_NAMES.split(), cells, strict=True)) for cells in blocks])
 
 
-def test_a_plain_row() -> None:
+def test_plain_row_is_parsed() -> None:
     assert parse_rows(PLAIN_ROW) == (SummaryRow("READ", 10.0, 14445, 500, 2000),)
     assert parse_rows(PLAIN_ROW.replace("READ  ", "READ_MODIFY_WRITE")) == (
         SummaryRow("READ_MODIFY_WRITE", 10.0, 14445, 500, 2000),
@@ -61,7 +61,7 @@ def test_a_plain_row() -> None:
         "[{]",
     ],
 )
-def test_no_summary(line: str) -> None:
+def test_other_line_is_no_summary(line: str) -> None:
     assert parse_rows(line) is None
 
 
@@ -73,12 +73,12 @@ def test_a_torn_summary_is_no_row(line: str) -> None:
     assert parse_rows(line) == ()
 
 
-def test_stamps_and_line_ends() -> None:
+def test_timestamps_and_line_ends_are_stripped() -> None:
     for prefix in ("2026-01-01T00:00:00.123456789Z ", "2026-01-01T00:00:00+02:00 ", ""):
         assert parse_rows(strip_line(f"{prefix}{PLAIN_ROW}\r\n")) == (SummaryRow("READ", 10.0, 14445, 500, 2000),)
 
 
-def test_a_table() -> None:
+def test_table_rows_are_parsed() -> None:
     lines = format_table([build_cells("READ", 10, 100), build_cells("UPDATE", 10, 200)])
     assert [parse_rows(x) for x in lines if not is_decoration(x)] == [
         (SummaryRow("READ", 10.0, 100, 500, 2000),),
@@ -112,7 +112,7 @@ def build_summaries(total: bool) -> list[list[list[str]]]:
 
 @pytest.mark.parametrize("style", ["plain", "table", "json"])
 @pytest.mark.parametrize("total", [True, False])
-def test_the_same_intervals_whatever_the_style(style: str, total: bool) -> None:
+def test_every_output_style_gives_the_same_intervals(style: str, total: bool) -> None:
     load = fold_summaries(build_summaries(total), style).workload
     assert [(i.count, i.seconds) for i in load.intervals] == [(200, 10.0), (0, 10.0), (300, 10.0)]
     assert load.counters.count == 700

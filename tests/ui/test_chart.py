@@ -70,7 +70,7 @@ def test_a_new_load_has_its_own_baseline_rate() -> None:
     assert "╌" in axis, "no data is not zero"
 
 
-def test_the_counters_of_the_stores_tell_no_loss() -> None:
+def test_store_counters_show_no_loss() -> None:
     assert "░" not in "".join(draw_rows([3_000.0] * 50 + [0.0] * 20, by_stores=True))
 
 

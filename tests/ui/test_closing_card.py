@@ -24,7 +24,7 @@ STEPS = ("check", 4, "kill tikv1", 22, "revert", 25, "pause pd0", 6, "revert", 6
 
 
 @pytest.mark.thorough
-def test_the_card_has_each_fault_with_what_was_measured() -> None:
+def test_card_lists_each_fault_with_its_measurements() -> None:
     view = play(*STEPS)[-1]
     rows = [" ".join(row.split()) for row in ClosingCard(view).format_text().splitlines()]
     stalled_s = view.verdicts[view.timers[0].incident].stalled_s
@@ -134,5 +134,5 @@ def test_hosts_paths_and_markup_of_a_crash_stay_off_the_card() -> None:
         ("3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7", "3,000 ops/s after 1.5 s (raft.rs:701), TiKV 8.5.7"),
     ],
 )
-def test_what_is_private_is_hidden_and_the_rest_stays(text: str, shown: str) -> None:
+def test_private_text_is_hidden_and_the_rest_stays(text: str, shown: str) -> None:
     assert hide_private(text) == shown

@@ -17,7 +17,7 @@ def list_completions(text: str) -> list[str]:
     return [s.word for s in suggest_completions(text, SAMPLE_VIEW)]
 
 
-def test_inject_with_everything() -> None:
+def test_inject_command_parses_all_arguments() -> None:
     found = parse_command("inject latency tikv1 60 delay=250", SAMPLE_VIEW)
     assert found == Command("inject", "latency tikv1 60 delay=250", "latency", "tikv1", 60.0, {"delay": 250.0})
 
@@ -60,7 +60,7 @@ def test_problems_are_one_sentence(text: str, says: str) -> None:
     assert "\n" not in found.reason
 
 
-def test_two_sides_of_a_cut_in_two_words_are_told_their_form() -> None:
+def test_cut_given_as_two_words_gets_a_usage_hint() -> None:
     entry = SAMPLE_VIEW.faults[0]
     view = replace(SAMPLE_VIEW, faults=(replace(entry, fault=replace(entry.fault, kind="cut-between")),))
     assert parse_command("inject cut-between tikv0 tikv1", view) == Problem(
@@ -78,7 +78,7 @@ def test_every_verb_parses_with_what_its_usage_says() -> None:
         assert isinstance(found, Command), key.verb
 
 
-def test_completion_of_verbs_kinds_targets_and_parameters() -> None:
+def test_completion_offers_verbs_kinds_targets_and_parameters() -> None:
     assert list_completions("inj") == ["inject"]
     assert {"kill", "pause"} <= set(list_completions("inject "))
     assert list_completions("inject kil") == ["kill"]
@@ -109,7 +109,7 @@ def test_unavailable_kinds_come_last_with_their_reason() -> None:
     assert reasons[-1]
 
 
-def test_tab_types_what_all_suggestions_share() -> None:
+def test_tab_completes_the_common_prefix() -> None:
     assert find_common_start(["inject kill tikv0", "inject kill tikv1"]) == "inject kill tikv"
     assert find_common_start([]) == ""
 
@@ -129,5 +129,5 @@ def test_tab_types_what_all_suggestions_share() -> None:
         ("/search tikv1", Command("search", "tikv1")),
     ],
 )
-def test_what_is_a_command_in_a_chat_is_one_here(typed: str, command: Command) -> None:
+def test_chat_commands_parse_in_the_command_line(typed: str, command: Command) -> None:
     assert parse_command(typed, fakes.build_view()) == command

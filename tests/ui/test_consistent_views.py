@@ -212,7 +212,7 @@ async def test_no_pane_contradicts_another_and_nothing_changes_place(seed: int) 
 
 @pytest.mark.thorough
 @parametrize_first_quick("seed", range(1, 7), longest=range(3, 7))
-async def test_a_replay_shows_what_its_audience_saw(seed: int) -> None:
+async def test_replay_shows_the_same_as_the_live_view(seed: int) -> None:
     views, record = await asyncio.to_thread(play_and_record, *choose_steps(seed), seed=seed)
     replayed = await replay(record, [view.now for view in views])
     await check_views(replayed[3::2])
@@ -255,7 +255,7 @@ async def test_a_crash_loop_counts_its_kills_and_is_marked_from_the_first() -> N
 
 
 @pytest.mark.thorough
-async def test_a_starved_console_accuses_nobody_unless_the_platform_does() -> None:
+async def test_starved_console_blames_no_component_unless_the_platform_does() -> None:
     silent = [starve(view) for view in await asyncio.to_thread(play, "partition tikv1", 20)]
     assert silent[-1].level is Level.BLIND
     await check_views(silent[10:])

@@ -146,7 +146,7 @@ async def test_keys_are_intents(keys: tuple[str, ...], call: tuple[str, tuple[ob
         assert call in d.session.calls
 
 
-async def test_answers_are_said_in_the_footer_and_go_away() -> None:
+async def test_notices_appear_in_the_footer_and_expire() -> None:
     async with open_app() as d:
         await d.press("d")
         assert d.notice == "diagnosing inc-3"
@@ -233,7 +233,7 @@ async def test_read_only_greys_fault_keys_and_says_why() -> None:
         assert d.session.list_calls("revert_all")
 
 
-async def test_read_only_by_option() -> None:
+async def test_read_only_option_is_shown() -> None:
     async with open_app(read_only=True) as d:
         assert "READ-ONLY" in d.read_text("Header")
         await d.press("colon")
@@ -305,7 +305,7 @@ async def test_two_sizes_at_once_do_not_follow_each_other_for_ever() -> None:
         assert d.app.screen.size == (120, 40)
 
 
-async def test_a_new_size_is_written_anew_once_it_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_resized_screen_is_repainted_once_it_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
     """Output for the old size that is still on its way may have wrapped into any line of the terminal."""
     async with open_app() as d:
         written = asyncio.Event()
@@ -343,7 +343,7 @@ async def test_a_click_selects_and_focuses() -> None:
         assert d.session.list_calls("revert_all")
 
 
-async def test_nothing_is_drawn_while_the_screens_are_taken_down(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_drawing_stops_while_the_screens_close(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine closing the screens takes longer than the time until the next picture."""
     ticks: list[bool] = []
     async with open_app(size=(80, 24)) as d:
@@ -358,7 +358,7 @@ async def test_nothing_is_drawn_while_the_screens_are_taken_down(monkeypatch: py
     assert ticks == []
 
 
-async def test_a_critical_alert_that_reached_nobody_stands_under_the_header() -> None:
+async def test_unsent_critical_alert_is_shown_under_the_header() -> None:
     async with open_app(view=fakes.build_view(unsent_alert="nobody was told of kill of tikv1: oncall: error 404")) as d:
         assert "ALERT NOT SENT  nobody was told of kill of tikv1: oncall: error 404" in d.read_text("Bars")
         await d.show(fakes.build_view())

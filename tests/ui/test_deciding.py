@@ -33,7 +33,7 @@ async def test_the_deciding_test_is_shown_and_enter_runs_it() -> None:
         assert "tikv1 is paused" in d.notice
 
 
-async def test_by_its_word_from_anywhere() -> None:
+async def test_decide_command_works_from_anywhere() -> None:
     async with open_app(size=(80, 24), view=build_contradicting_view()) as d:
         await d.press("colon")
         await d.type_text("decide")

@@ -69,7 +69,7 @@ async def test_typing_finds_a_kind_and_esc_shows_all_again() -> None:
         assert d.session.list_calls("preview") == [("kill", "tikv0", {}, None)]
 
 
-def test_a_store_is_one_by_what_it_is_whatever_its_name() -> None:
+def test_store_is_a_target_by_role_whatever_its_name() -> None:
     view = fakes.build_view()
     box = next(c for c in view.cluster.instances.values() if c.role is Role.STORE)
     other = replace(view, cluster=replace(view.cluster, instances={"kv-a": replace(box, service="kv-a")}))
@@ -272,7 +272,7 @@ async def test_theme_previews_while_typing_and_is_remembered_on_enter_only() -> 
 
 
 @pytest.mark.thorough
-async def test_details_by_command_and_filter_by_command() -> None:
+async def test_details_and_filter_work_by_command() -> None:
     async with open_app() as d:
         await d.press("colon")
         await d.type_text("filter tikv2")
@@ -301,7 +301,7 @@ async def test_arming_needs_a_reason() -> None:
 
 
 @pytest.mark.thorough
-async def test_what_the_guard_refuses_while_disarmed_is_said() -> None:
+async def test_preview_shows_the_refusal_while_disarmed() -> None:
     no = Refusal("disarmed", "the console is disarmed: arm it first")
     async with open_app(FakeSession(fakes.build_disarmed(), refusal=no, inject_refusal=no)) as d:
         await d.press("f", "enter")
@@ -330,7 +330,7 @@ async def test_a_whole_command_in_one_burst_is_carried_out() -> None:
         assert d.overlay is None
 
 
-async def test_what_was_said_stays_while_screens_change() -> None:
+async def test_notice_stays_while_screens_change() -> None:
     async with open_app() as d:
         await d.press("d", "t")
         assert d.notice == "diagnosing inc-3"

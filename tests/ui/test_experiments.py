@@ -23,7 +23,7 @@ async def test_the_first_enter_shows_and_the_second_runs() -> None:
         assert d.session.list_calls("run_experiment") == [("domain-n-1",)]
 
 
-async def test_moving_away_takes_the_question_back() -> None:
+async def test_moving_the_cursor_cancels_the_confirmation() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("e", "enter", "j", "enter")
         assert not d.session.list_calls("run_experiment")
@@ -38,7 +38,7 @@ async def test_read_only_has_the_view_and_no_run() -> None:
         assert "READ-ONLY" in d.notice
 
 
-async def test_the_course_of_one_that_has_ended() -> None:
+async def test_ended_run_shows_its_result() -> None:
     async with open_app(size=(120, 40), view=fakes.build_ended_experiment()) as d:
         await d.press("e")
         text = d.read_text("#course")
@@ -59,7 +59,7 @@ async def test_the_filter_and_the_kill_switch_work_here() -> None:
         assert d.session.list_calls("revert_all")
 
 
-async def test_leaving_takes_the_question_back_too() -> None:
+async def test_leaving_the_screen_cancels_the_confirmation() -> None:
     """On the screen behind, `enter` opens a fault's dialog."""
     async with open_app(size=(120, 40)) as d:
         await d.press("e", "enter")

@@ -21,11 +21,11 @@ from console.ui.formatting import (
     ("seconds", "shown"),
     [(0, "0s"), (-3, "0s"), (59.9, "59s"), (99, "99s"), (240, "4m"), (7200, "2h"), (400_000, "4d")],
 )
-def test_age(seconds: float, shown: str) -> None:
+def test_age_is_formatted(seconds: float, shown: str) -> None:
     assert format_age(seconds) == shown
 
 
-def test_clocks() -> None:
+def test_clock_is_formatted() -> None:
     assert format_clock(125) == "02:05"
     assert format_clock(3725) == "1:02:05"
     assert format_clock_tenths(12.39) == "00:12.3"
@@ -33,7 +33,7 @@ def test_clocks() -> None:
     assert format_seconds(0.44) == "0.4 s"
 
 
-def test_numbers() -> None:
+def test_numbers_are_formatted() -> None:
     assert format_count(9812.4) == "9,812"
     assert [shorten_number(v) for v in (0, 812, 9812, 12_300, 999_960, 1_230_000)] == [
         "0",

@@ -32,7 +32,7 @@ def is_harmless(text: str) -> bool:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40), (200, 60)])
-async def test_nothing_hostile_reaches_any_screen(size: tuple[int, int]) -> None:
+async def test_hostile_text_reaches_no_screen(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_hostile(), log=(f"{HOSTILE_TEXT}\x1b[2J[/]\x9b31m", "x" * 5000))
     async with open_app(session, size=size) as d:
         for keys in ((), ("5",), ("3",), ("f",), ("escape", "t"), ("escape", "i"), ("escape", "1", "enter")):
@@ -63,7 +63,7 @@ async def test_a_failure_to_connect_is_cleaned_and_redacted() -> None:
 
 
 @given(st.text(max_size=80), st.text(max_size=20))
-def test_event_lines_are_tame(text: str, source: str) -> None:
+def test_event_lines_are_sanitized(text: str, source: str) -> None:
     assert is_harmless(get_plain_text(build_event_line(TimelineEvent(1.0, source, text, "bad"))))
 
 
@@ -98,7 +98,7 @@ def test_only_cells_that_differ_are_sent_and_all_of_them(a: list[tuple[str, str]
 
 
 @pytest.mark.thorough
-async def test_a_container_nobody_knows_is_no_reason_to_fail() -> None:
+async def test_unknown_container_does_not_break_the_screen() -> None:
     base = fakes.build_view()
     odd = Instance("weird", "weird", Role.OTHER, "removed")
     broken = replace(
@@ -110,7 +110,7 @@ async def test_a_container_nobody_knows_is_no_reason_to_fail() -> None:
         assert Where.TOPOLOGY in d.app.current.list_places()
 
 
-async def test_details_of_hostile_text_are_tame() -> None:
+async def test_hostile_details_are_sanitized() -> None:
     class Hostile(FakeSession):
         async def inspect_component(self, component: str) -> ComponentDetails:
             return ComponentDetails(component, HOSTILE_TEXT, (HOSTILE_TEXT * 3,), "", ((HOSTILE_TEXT, HOSTILE_TEXT),))
@@ -120,7 +120,7 @@ async def test_details_of_hostile_text_are_tame() -> None:
         assert is_harmless(d.screen_text)
 
 
-async def test_a_picture_that_cannot_be_made_does_not_end_the_console() -> None:
+async def test_failed_frame_does_not_end_the_console() -> None:
     class Failing(FakeSession):
         def view(self) -> View:
             if self.fail_on == "view":

@@ -44,7 +44,7 @@ def list_loaded_modules(code: str) -> set[str]:
 
 
 @pytest.mark.thorough
-def test_no_module_of_the_screen_imports_what_it_must_not_know() -> None:
+def test_ui_imports_no_forbidden_package() -> None:
     loaded = list_loaded_modules(IMPORT_ALL)
     roots = {name.split(".")[0] for name in loaded}
     assert not roots & set(FORBIDDEN_PACKAGES)

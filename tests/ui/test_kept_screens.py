@@ -23,7 +23,7 @@ async def test_the_audit_log_is_read_row_by_row_and_esc_comes_back() -> None:
         assert not d.app.screen.query("#audit")
 
 
-async def test_figures_of_a_longer_and_a_shorter_window() -> None:
+async def test_figures_follow_a_longer_and_a_shorter_window() -> None:
     async with open_app() as d:
         await d.press("K")
         assert "1 target missed" in d.read_text("#kpis")

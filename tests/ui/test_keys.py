@@ -82,7 +82,7 @@ def test_the_product_keys_are_there() -> None:
         assert wanted in known, wanted
 
 
-def test_every_verb_is_carried_out_by_something() -> None:
+def test_every_verb_has_a_handler() -> None:
     for key in list_command_keys():
         assert key.verb in _COMMAND_HANDLERS or hasattr(Dashboard, f"action_{key.action.split('(')[0]}"), key.verb
 

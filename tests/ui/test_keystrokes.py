@@ -40,13 +40,13 @@ def count_kills(*sent: bytes) -> int:
 @pytest.mark.parametrize(
     "before", [b"", b"\xff\xfe", b"abc", START_BYTES, START_BYTES + b"x" * 9000, b"\x1b[48;9999;", b"\x1b["]
 )
-def test_the_kill_switch_is_felt_whatever_came_before(key: bytes, before: bytes) -> None:
+def test_kill_switch_is_detected_after_any_input(key: bytes, before: bytes) -> None:
     assert count_kills(before, key) == 1
     assert count_kills(before + key + b"x") == 1
 
 
 @pytest.mark.parametrize("key", NOT_CTRL_R)
-def test_no_other_key_is_taken_for_it(key: bytes) -> None:
+def test_no_other_key_is_taken_for_the_kill_switch(key: bytes) -> None:
     assert count_kills(key) == 0
     assert parse_keys(key)[1] == key.decode()
 
@@ -86,7 +86,7 @@ def test_a_paste_whose_end_is_lost_ends_by_itself() -> None:
     assert keys.read_input(b"q") == "q"
 
 
-def test_a_lone_escape_is_handed_on_when_nothing_follows() -> None:
+def test_lone_escape_is_emitted_when_nothing_follows() -> None:
     keys = Keystrokes(lambda: None)
     assert keys.read_input(b"\x1b") == ""
     assert keys.waiting

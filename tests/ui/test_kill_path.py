@@ -30,7 +30,7 @@ async def wait_for(happened: threading.Event) -> bool:
     return await asyncio.to_thread(happened.wait, 20)
 
 
-async def test_it_is_pulled_on_the_loop_and_once_while_it_works() -> None:
+async def test_kill_switch_runs_on_the_loop_and_only_once_at_a_time() -> None:
     switch = FakeKillSwitch()
     path = KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=2)
     path.pull_switch()
@@ -44,21 +44,21 @@ async def test_it_is_pulled_on_the_loop_and_once_while_it_works() -> None:
     assert not switch.alone.is_set()
 
 
-async def test_a_stuck_loop_is_passed_by() -> None:
+async def test_kill_switch_bypasses_a_stuck_loop() -> None:
     switch = FakeKillSwitch()
     KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.01).pull_switch()
     assert switch.alone.wait(20), "the loop stands still here"
     assert switch.pulls == 0
 
 
-async def test_a_loop_that_gets_stuck_on_the_way_is_too() -> None:
+async def test_kill_switch_bypasses_a_loop_that_sticks_later() -> None:
     switch = FakeKillSwitch()
     KillPath(switch.pull, switch.is_done, switch.alone.set, timeout_s=0.2).pull_switch()
     assert await wait_for(switch.pulled)
     assert switch.alone.wait(20)
 
 
-async def test_a_failure_on_the_way_is_no_reason_to_leave_faults_in() -> None:
+async def test_kill_switch_reverts_despite_a_failure() -> None:
     switch = FakeKillSwitch()
 
     def raise_error() -> None:

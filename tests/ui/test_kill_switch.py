@@ -34,7 +34,7 @@ KEYS_BY_PLACE = {
 
 
 @parametrize_first_quick("keys", KEYS_BY_PLACE.values(), ids=KEYS_BY_PLACE.keys())
-async def test_it_works_everywhere(keys: tuple[str, ...]) -> None:
+async def test_kill_switch_works_everywhere(keys: tuple[str, ...]) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press(*keys)
         await d.press("ctrl+r")
@@ -104,7 +104,7 @@ async def test_progress_is_shown_and_cannot_be_stopped() -> None:
 
 
 @parametrize_first_quick("size", [(14, 24), (14, 4), (10, 3), (4, 2), (1, 1)])
-async def test_no_terminal_is_too_small_for_it(size: tuple[int, int]) -> None:
+async def test_kill_switch_works_on_any_terminal_size(size: tuple[int, int]) -> None:
     session = FakeSession(fakes.build_reverting(), results=(COMPLETE_REVERT, PARTIAL_REVERT), hold=asyncio.Event())
     async with open_app(session) as d:
         await d.press("ctrl+r")
@@ -127,14 +127,14 @@ async def test_the_finished_dialog_arms_with_the_key_that_it_names() -> None:
         assert d.session.list_calls("arm") == [("AB",)]
 
 
-async def test_nothing_injected_is_said_plainly() -> None:
+async def test_dialog_says_that_nothing_was_injected() -> None:
     async with open_app(FakeSession(results=())) as d:
         await d.press("ctrl+r")
         assert "nothing was injected" in d.read_text("Sheet")
 
 
 @pytest.mark.thorough
-async def test_pressed_before_there_is_a_session_it_is_remembered() -> None:
+async def test_kill_switch_before_the_session_is_remembered() -> None:
     from console.ui.app import ConsoleApp
 
     gate = asyncio.Event()
@@ -205,7 +205,7 @@ async def test_esc_does_not_stop_leaving() -> None:
 
 
 @pytest.mark.thorough
-async def test_what_did_not_come_back_stays_on_screen_until_it_is_read() -> None:
+async def test_failed_revert_stays_on_screen_until_it_is_read() -> None:
     session = FakeSession(fakes.build_detected(), results=(PARTIAL_REVERT,))
     async with open_app(session) as d:
         await d.press("q")
@@ -216,7 +216,7 @@ async def test_what_did_not_come_back_stays_on_screen_until_it_is_read() -> None
         assert d.app.return_code == 4
 
 
-async def test_a_close_that_hangs_is_given_up_after_the_deadline() -> None:
+async def test_hanging_close_is_abandoned_after_the_deadline() -> None:
     session = FakeSession(fakes.build_detected(), hold=asyncio.Event())
     async with open_app(session, close_deadline_s=0.05) as d:
         await d.press("q")
@@ -226,7 +226,7 @@ async def test_a_close_that_hangs_is_given_up_after_the_deadline() -> None:
         assert d.app.return_code == 4
 
 
-async def test_a_failed_injection_keeps_the_word_loud() -> None:
+async def test_failed_injection_keeps_not_reverted_in_the_header() -> None:
     async with open_app(view=fakes.build_stuck()) as d:
         assert d.app.view.active[0].state is InjectionState.FAILED
         assert "NOT REVERTED" in d.read_text("Header")

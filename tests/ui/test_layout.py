@@ -42,7 +42,7 @@ def test_without_room_for_an_open_pane_each_has_a_line(columns: int, rows: int, 
 
 
 @given(st.integers(1, 300), st.integers(1, 120), st.integers(0, 4))
-def test_a_pane_alone_has_everything(columns: int, rows: int, opened: int) -> None:
+def test_single_pane_fills_the_screen(columns: int, rows: int, opened: int) -> None:
     places = choose_places((columns, rows + 2), rows, LayoutInput(opened, zoomed=True))
     assert places[opened] == Region(0, 0, columns, rows)
     assert is_covered_once(places, columns, rows)

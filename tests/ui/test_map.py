@@ -82,7 +82,7 @@ async def test_blind_hides_the_fault_from_the_diagnosis_and_not_from_the_audienc
     assert "◆" in await read_map(await play_to_end("cut-between tikv0~tikv1", 3, blind=True))
 
 
-async def test_a_drill_is_told_neither_the_link_nor_the_state() -> None:
+async def test_drill_hides_the_link_and_the_state() -> None:
     view = await play_to_end("isolate-peers tikv1", 25)
     async with open_app(view=replace(remove_opinion(view), injections=())) as d:
         assert not {"✖", "┏", "?"} & set(d.read_text("#topology"))

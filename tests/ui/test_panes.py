@@ -36,7 +36,7 @@ async def read_table(view: View, size: tuple[int, int] = (120, 40)) -> str:
 
 
 @pytest.mark.thorough
-async def test_topology_says_what_every_vantage_point_says() -> None:
+async def test_topology_shows_every_signal() -> None:
     text = await read_table(fakes.build_diagnosed(), (200, 60))
     row = next(r for r in text.splitlines() if "tikv1 " in r)
     for word in ("✖", "◆", "disconnected", "exited 137", "refused 21s", "35s"):
@@ -78,7 +78,7 @@ async def test_stale_sources_are_named_with_age_and_error_and_their_words_fade()
         assert ("running", "faint") in row
 
 
-async def test_nothing_yet_says_what_will_be_there() -> None:
+async def test_empty_panes_show_placeholders() -> None:
     text = await read_pane(fakes.build_starting(), "#topology")
     assert "PD members and stores appear here" in text
     assert "the first answer of PD" in text
@@ -94,7 +94,7 @@ async def test_nothing_yet_says_what_will_be_there() -> None:
         (fakes.build_view(cluster=Cluster(), load_on=None), LoadState.UNKNOWN, "no load has been seen"),
     ],
 )
-async def test_silent_zero_and_no_load_are_told_apart(view: View, state: LoadState, says: str) -> None:
+async def test_silent_zero_and_no_load_are_distinguished(view: View, state: LoadState, says: str) -> None:
     assert find_load_state(view) is state
     assert says in await read_pane(view, "#throughput", (160, 48))
 
@@ -106,7 +106,7 @@ async def test_p99_says_that_it_is_since_the_start() -> None:
 
 
 @pytest.mark.thorough
-async def test_faults_show_the_time_left_and_what_the_earlier_ones_did() -> None:
+async def test_faults_show_the_time_left_and_earlier_results() -> None:
     text = await read_pane(fakes.build_detected(), "#faults")
     assert "◆ kill tikv1  in effect" in text
     assert "5 min left" in text
@@ -121,7 +121,7 @@ async def test_a_revert_that_failed_is_not_shown_as_running_out() -> None:
     assert "left" not in text.split("process")[0]
 
 
-async def test_the_timer_has_a_lane_for_everybody() -> None:
+async def test_timer_has_a_lane_for_every_signal() -> None:
     text = await read_pane(fakes.build_detected(), "#timer")
     for who, when in (("docker", "0.3 s"), ("probe", "0.6 s"), ("clients", "2.1 s"), ("PD noticed", "not yet")):
         assert any(who in r and when in r for r in text.splitlines()), who
@@ -137,7 +137,7 @@ async def test_a_sign_in_the_data_of_pd_is_not_shown_as_its_notice(size: tuple[i
     assert any("PD noticed" in row and "not yet" in row for row in text.splitlines())
 
 
-async def test_a_stopped_timer_says_who_never_saw_it() -> None:
+async def test_stopped_timer_marks_signals_that_never_saw_the_fault() -> None:
     running = fakes.build_detected().timer
     assert running is not None
     timer = replace(running, running=False, recovered=FAULT_AT + 40)
@@ -200,7 +200,7 @@ async def test_diagnosis_streams_then_ranks() -> None:
 
 
 @pytest.mark.thorough
-async def test_the_answer_to_what_came_to_nothing_is_withdrawn() -> None:
+async def test_diagnosis_of_a_false_alarm_is_withdrawn() -> None:
     view = fakes.build_diagnosed()
     assert "withdrawn" not in await read_pane(view, "#diagnosis")
     nothing = tuple(replace(i, ended=NOW, sure=False) for i in view.incidents)
@@ -223,7 +223,7 @@ async def test_failure_is_one_clear_line() -> None:
     ("status", "said"),
     [(DiagnosisStatus.STREAMING, "reading the evidence for 23 s"), (DiagnosisStatus.FAILED, "failed")],
 )
-async def test_the_rules_stand_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
+async def test_rule_diagnosis_is_shown_until_a_model_has_answered(status: DiagnosisStatus, said: str) -> None:
     view = fakes.build_explained()
     run = happenings.build_diagnosis_run(status, text="", answer=None)
     run = replace(run, started=view.now - 23, first_text=None, finished=None)
@@ -335,7 +335,7 @@ async def test_a_filter_looks_at_names_and_words_and_not_at_numbers() -> None:
         assert "no row matches the filter" in d.read_text("#topology")
 
 
-async def test_nobody_looking_is_not_called_up() -> None:
+async def test_unobserved_component_is_shown_as_unknown() -> None:
     blind = fakes.build_blind()
     late = {n: replace(s, ok=False, last_ok=NOW - 30) for n, s in blind.cluster.sources.items()}
     view = replace(blind, cluster=replace(blind.cluster, sources=late))
@@ -404,7 +404,7 @@ async def test_a_revert_changes_the_tense_before_the_signs_are_gone() -> None:
     assert "Reverted; watching" in text
 
 
-async def test_nothing_is_said_to_recover_while_its_fault_lasts() -> None:
+async def test_no_recovery_is_shown_while_the_fault_lasts() -> None:
     view = fakes.build_explained()
     over = replace(view.diagnosis.diagnosis, narrative="tikv1 was killed. The cause is gone.", is_over=True)
     async with open_app(view=replace(view, verdicts={happenings.INCIDENT.id: over})) as d:
@@ -414,7 +414,7 @@ async def test_nothing_is_said_to_recover_while_its_fault_lasts() -> None:
 
 
 @pytest.mark.thorough
-def test_of_two_causes_only_the_one_that_slows_the_clients_tells_their_loss() -> None:
+def test_only_the_cause_that_slows_the_clients_shows_their_loss() -> None:
     view = play("latency tikv2", 14, "kill pd-follower", 6)[-1]
     slow, dead = (view.verdicts[timer.incident].narrative for timer in view.timers)
     assert "of their usual" in slow

@@ -186,7 +186,7 @@ async def test_a_failing_pane_does_not_stop_the_others(monkeypatch):
     [("L", AuditScreen, "compose_body"), ("C", CheckDialog, "set_up")],
     ids=["screen", "dialog"],
 )
-async def test_what_cannot_be_built_is_closed_again(key, kind, method, monkeypatch):
+async def test_screen_that_cannot_be_built_is_closed(key, kind, method, monkeypatch):
     monkeypatch.setattr(kind, method, fail)
     async with open_failing_app() as d:
         await d.press(key)

@@ -78,7 +78,7 @@ async def test_an_old_list_shows_its_age() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_chapter_opens_what_it_talks_about() -> None:
+async def test_chapter_opens_its_screen() -> None:
     view = fakes.build_electing()
     async with open_app(size=(80, 24), view=view) as d:
         await d.show(replace(view, chapter=Chapter(1, 2, "Result", "", focus=ChapterFocus.CARD)))

@@ -55,7 +55,7 @@ async def test_the_transport_bar_shows_position_speed_and_marks() -> None:
         assert "REPLAY" in d.read_text("Header")
 
 
-async def test_nothing_is_injected_into_a_record() -> None:
+async def test_replay_refuses_injection() -> None:
     async with open_app(view=fakes.build_replay()) as d:
         await d.press("f")
         assert d.overlay is None
@@ -79,7 +79,7 @@ async def test_a_record_has_no_experiment_to_run() -> None:
 
 
 @pytest.mark.thorough
-async def test_what_is_not_there_is_named_on_the_command_line() -> None:
+async def test_unavailable_command_is_named_in_the_notice() -> None:
     async with open_app() as d:
         lines = {
             "seek 3": "seek works only in a replay",
@@ -113,7 +113,7 @@ async def test_a_demo_ends_on_its_card_although_space_came_before_the_frame() ->
 
 
 @pytest.mark.thorough
-async def test_esc_ends_the_demo_after_what_is_nearer_and_when_it_is_pressed_again(
+async def test_esc_closes_overlays_first_and_ends_the_demo_when_repeated(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("console.ui.screens.dashboard.ONCE_MORE_S", 600.0)

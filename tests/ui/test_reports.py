@@ -60,7 +60,7 @@ async def test_enter_reads_and_esc_comes_back_to_the_list() -> None:
 
 
 @pytest.mark.thorough
-async def test_without_a_run_and_with_a_database_that_cannot_be_read() -> None:
+async def test_screen_handles_no_runs_and_an_unreadable_database() -> None:
     async with open_app(FakeSession(past=()), size=(80, 24)) as d:
         await d.press("R")
         assert "No experiment has been run on this machine yet" in d.read_text("#reports")

@@ -18,7 +18,7 @@ from .fake_session import FakeSession
 
 
 @pytest.mark.thorough
-async def test_details_say_what_each_vantage_point_says_and_show_the_log() -> None:
+async def test_details_show_each_signal_and_the_log() -> None:
     async with open_app(view=fakes.build_diagnosed()) as d:
         await d.press("j", "enter")
         assert isinstance(d.app.screen, DetailsScreen)
@@ -84,7 +84,7 @@ async def test_the_incident_under_the_cursor_is_the_one_that_is_diagnosed() -> N
 
 
 @pytest.mark.thorough
-async def test_incidents_newest_first_with_their_findings() -> None:
+async def test_incidents_are_listed_newest_first_with_their_findings() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("i")
         assert d.is_screen(IncidentsScreen)

@@ -18,7 +18,7 @@ async def search_for(d: Driver, words: str) -> None:
 
 
 @pytest.mark.parametrize(("row", "opens", "shown"), [(0, "#incidents", "T1"), (1, "#reports", "2025-11-20 10:00")])
-async def test_enter_opens_what_was_found(row: int, opens: str, shown: str) -> None:
+async def test_enter_opens_the_result(row: int, opens: str, shown: str) -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await search_for(d, "was killed")
         assert d.session.list_calls("find") == [("was killed",)]
@@ -30,7 +30,7 @@ async def test_enter_opens_what_was_found(row: int, opens: str, shown: str) -> N
         assert "4 results" in d.read_text("#found")
 
 
-async def test_what_has_no_screen_of_its_own_is_read_here() -> None:
+async def test_result_without_its_own_screen_is_shown_inline() -> None:
     async with open_app() as d:
         await search_for(d, "kill")
         await d.press("j", "j", "enter")
@@ -41,7 +41,7 @@ async def test_what_has_no_screen_of_its_own_is_read_here() -> None:
         assert not d.app.screen.query("#found")
 
 
-async def test_nothing_found_and_nothing_that_can_be_searched() -> None:
+async def test_empty_and_unavailable_search_are_reported() -> None:
     for session, said in (
         (FakeSession(found=()), "No results for these words."),
         (FakeSession(unavailable="the disk is gone"), "the disk is gone"),

@@ -9,7 +9,7 @@ from console.ui.screens.services import format_duration
 from .driving import open_app
 
 
-async def test_each_has_its_standing() -> None:
+async def test_each_service_shows_its_state() -> None:
     async with open_app(size=(120, 40)) as d:
         await d.press("o")
         text = d.read_text("#services")
@@ -25,5 +25,5 @@ async def test_each_has_its_standing() -> None:
 @pytest.mark.parametrize(
     ("seconds", "said"), [(0, "0 s"), (89, "89 s"), (300, "5 min"), (7200, "2 h"), (9 * 86400, "9 d")]
 )
-def test_how_long(seconds: float, said: str) -> None:
+def test_duration_is_formatted(seconds: float, said: str) -> None:
     assert format_duration(seconds) == said

@@ -39,7 +39,7 @@ def test_a_signal_before_there_is_a_session_ends_at_once(tmp_path: Path) -> None
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("ignore_hup", [False, True])
-def test_a_closed_terminal_ends_it_and_everything_is_reverted(ignore_hup: bool, tmp_path: Path) -> None:
+def test_closed_terminal_ends_the_console_and_reverts_all(ignore_hup: bool, tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls), ignore_hup=ignore_hup) as terminal:
         terminal.read_until("FAULT LIVE")
@@ -49,7 +49,7 @@ def test_a_closed_terminal_ends_it_and_everything_is_reverted(ignore_hup: bool, 
 
 
 @pytest.mark.thorough
-def test_quitting_by_key(tmp_path: Path) -> None:
+def test_quit_key_restores_the_terminal(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
         terminal.read_until("FAULT LIVE")
@@ -75,7 +75,7 @@ def test_the_console_outlives_an_error_and_names_the_log_at_its_exit(key: bytes,
 
 
 @pytest.mark.thorough
-def test_a_close_that_fails_is_said_and_is_exit_code_4(tmp_path: Path) -> None:
+def test_failed_close_is_reported_with_exit_code_4(tmp_path: Path) -> None:
     with Terminal("--fail-on", "close", "--state", "detected") as terminal:
         terminal.read_until("FAULT LIVE")
         terminal.send(b"q")

@@ -39,11 +39,11 @@ from .happenings import build_injection
         ("read_only", ""),
     ],
 )
-def test_the_word(state: str, says: str) -> None:
+def test_header_word_follows_the_console_state(state: str, says: str) -> None:
     assert choose_console_word(fakes.STATES[state])[0] == says
 
 
-def test_without_a_session_nothing_is_called_safe() -> None:
+def test_console_without_a_session_is_not_called_safe() -> None:
     assert choose_console_word(fakes.build_view(), failed=True)[0] == "NO SESSION"
 
 
@@ -51,17 +51,17 @@ def test_without_a_session_nothing_is_called_safe() -> None:
     ("state", "words"),
     [("healthy", "healthy"), ("injected", "a store lost"), ("explained", "clients slowed"), ("blind", "state unknown")],
 )
-def test_the_state(state: str, words: str) -> None:
+def test_summary_follows_the_cluster_state(state: str, words: str) -> None:
     assert build_cluster_status(fakes.STATES[state]).state.summary == words
 
 
-def test_a_cluster_in_error_is_not_called_healthy_because_nobody_here_did_it() -> None:
+def test_unhealthy_cluster_is_not_called_healthy_without_an_injection() -> None:
     view = replace(fakes.build_injected(), injections=(), timers=())
     assert build_cluster_status(view).state.summary == "a store lost"
     assert build_cluster_status(replace(fakes.build_view(), level=Level.YELLOW)).state.summary == "degraded"
 
 
-def test_a_violation_stands_after_its_check_has_ended() -> None:
+def test_violation_stays_shown_after_its_check_has_ended() -> None:
     view = fakes.build_view()
     check = CheckState("run", CheckPhase.ENDED, analysis=Analysis(Verdict.VIOLATED))
     assert (
@@ -80,7 +80,7 @@ def test_the_kill_switch_is_red_while_anything_may_be_in_the_system() -> None:
         assert has_active_faults(fakes.build_view(injections=(build_injection(state),))) is state.live
 
 
-def test_what_is_stale_and_what_only_listens() -> None:
+def test_polled_sources_go_stale_and_listening_ones_do_not() -> None:
     view = fakes.build_blind()
     found = find_stalest_source(view, ("docker",))
     assert found is not None
@@ -101,7 +101,7 @@ def test_absence_is_not_staleness_in_a_sparse_record() -> None:
 
 
 @pytest.mark.parametrize("columns", [80, 120, 160])
-def test_nothing_in_the_header_jumps_when_a_fault_comes(columns: int) -> None:
+def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
     views = (fakes.build_view(), fakes.build_explained())
     parts = (build_header_parts(view, True, False, 0, False, clock="12:34") for view in views)
     calm, ill = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)

@@ -8,7 +8,7 @@ def show_figures(values: list[float], noise: object = ROUND_TRIP_NOISE) -> list[
     return [steady(("tikv0",), v, float(t), noise) for t, v in enumerate(values)]  # type: ignore[arg-type]
 
 
-def test_noise_moves_nothing() -> None:
+def test_noise_does_not_change_the_figure() -> None:
     assert set(show_figures([1.2, 2.9, 0.8, 1.6, 30.0, 1.1, 0.9, 2.2, 1.4, 1.0])) == {1.2}
 
 

@@ -29,7 +29,7 @@ def test_the_shell_comes_back_from_a_console_that_make_started() -> None:
 
 
 @pytest.mark.thorough
-def test_where_no_shell_waits_it_says_so_and_goes_on() -> None:
+def test_suspend_without_a_shell_is_reported_and_the_console_continues() -> None:
     with Terminal() as terminal:
         terminal.read_until("tikv1")
         terminal.send(b"\x1a")

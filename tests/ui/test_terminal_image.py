@@ -50,7 +50,7 @@ class PyteTerminal:
 @pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(frames)
-def test_the_terminal_shows_what_a_full_repaint_would(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:
+def test_terminal_matches_a_full_repaint(updates: list[tuple[int, list[tuple[str, int]]]]) -> None:
     image, kept = TerminalImage(), PyteTerminal()
     for y, spans in updates:
         new = build_strip(spans)
@@ -62,7 +62,7 @@ def test_the_terminal_shows_what_a_full_repaint_would(updates: list[tuple[int, l
         assert kept.read_row(y) == whole.read_row(y) == textual.read_row(y)
 
 
-def test_what_is_there_already_is_not_written() -> None:
+def test_unchanged_cells_are_not_written() -> None:
     image = TerminalImage()
     image.build_update([(1, 0, build_strip([("ops 3300", 1)]))], ColorSystem.TRUECOLOR)
     assert image.build_update([(1, 0, build_strip([("ops 3300", 1)]))], ColorSystem.TRUECOLOR) == ""
@@ -72,7 +72,7 @@ def test_what_is_there_already_is_not_written() -> None:
     )
 
 
-def test_a_terminal_that_may_show_anything_is_written_anew() -> None:
+def test_terminal_in_an_unknown_state_is_repainted() -> None:
     image = TerminalImage()
     first = image.build_update([(0, 0, build_strip([("up", 2)]))], ColorSystem.TRUECOLOR)
     image.forget_cells()

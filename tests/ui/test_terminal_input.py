@@ -21,7 +21,7 @@ HOSTILE_INPUT = {
 
 
 @pytest.mark.thorough
-def test_nothing_that_is_sent_holds_up_the_kill_switch(tmp_path: Path) -> None:
+def test_no_input_delays_the_kill_switch(tmp_path: Path) -> None:
     calls = tmp_path / "calls"
     with Terminal("--inject", "--calls", str(calls)) as terminal:
         terminal.read_until("FAULT LIVE")
@@ -48,7 +48,7 @@ def test_keys_that_arrive_together_reach_the_dialog_that_they_open() -> None:
         assert terminal.process.poll() is None, "no q of the note was taken for the key that quits"
 
 
-def test_who_is_woken_finds_that_it_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_woken_waiter_finds_the_event_set(monkeypatch: pytest.MonkeyPatch) -> None:
     found: list[bool] = []
     event = terminal_driver.WakingEvent()
     monkeypatch.setattr("console.ui.terminal.driver.os.write", lambda *_: found.append(event.is_set()))

@@ -20,7 +20,7 @@ def test_a_multiplexer_without_utf8_gets_ascii(environ, is_plain):
     assert needs_ascii(environ, "utf-8") is is_plain
 
 
-def test_gnu_screen_is_told_from_tmux():
+def test_gnu_screen_is_distinguished_from_tmux():
     assert is_gnu_screen({"TERM": "screen.xterm-256color"})
     assert is_gnu_screen({"TERM": "xterm", "STY": "1.pts"})
     assert not is_gnu_screen({"TERM": "screen-256color", "TMUX": "socket"})

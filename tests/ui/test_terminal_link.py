@@ -12,7 +12,7 @@ from console.ui.terminal.app import MAX_WAITING_FRAMES, SLOW_LINK_S, TerminalLin
 from .terminal import Terminal
 
 
-def test_what_cannot_be_taken_is_owed_and_the_link_called_slow_for_a_while() -> None:
+def test_backlog_defers_frames_and_marks_the_link_slow() -> None:
     keeps_up, link = TerminalLink(), TerminalLink()
     assert keeps_up.is_free(MAX_WAITING_FRAMES - 1, 1.0)
     assert not link.is_free(MAX_WAITING_FRAMES, 1.0)

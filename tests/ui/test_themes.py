@@ -87,7 +87,7 @@ def test_with_256_colours_dark_greys_stay_grey_and_apart() -> None:
 
 
 @pytest.mark.parametrize("theme", ["ansi", "mono"])
-async def test_few_colours_means_the_terminals_own(theme: str) -> None:
+async def test_few_colours_use_the_terminal_palette(theme: str) -> None:
     async with open_app(view=fakes.build_detected(), theme=theme) as d:
         strips = d.app.current._compositor.render_strips()
         segments: list[Segment] = [s for strip in strips for s in strip]

@@ -13,7 +13,7 @@ from .fake_session import FakeSession
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)])
-async def test_now_and_history_stand_on_one_screen(size: tuple[int, int]) -> None:
+async def test_open_and_earlier_tickets_share_one_screen(size: tuple[int, int]) -> None:
     async with open_app(view=fakes.build_detected(), size=size) as d:
         await d.press("i")
         shown = d.read_text("#incidents")
@@ -45,7 +45,7 @@ async def test_a_note_asks_for_its_text() -> None:
         assert "kill on tikv2 (ab12cd34)" in d.read_text("#findings")
 
 
-async def test_what_has_no_ticket_says_so() -> None:
+async def test_incident_without_a_ticket_says_so() -> None:
     async with open_app(FakeSession(fakes.build_detected(), unavailable="a record has none")) as d:
         await d.press("i", "a")
         assert "a record has none" in d.read_text("#incidents")

@@ -36,7 +36,7 @@ def test_a_new_version_is_drawn_once() -> None:
     assert feed.poll_frame() is None
 
 
-def test_ages_grow_once_a_second_without_news() -> None:
+def test_ages_grow_once_a_second_without_updates() -> None:
     session = ManualClockSession()
     feed = ViewFeed(session)
     feed.poll_frame()
@@ -50,7 +50,7 @@ def test_ages_grow_once_a_second_without_news() -> None:
     assert aged.quiet == 0
 
 
-def test_no_news_is_said_after_three_seconds() -> None:
+def test_missing_updates_are_reported_after_three_seconds() -> None:
     session = ManualClockSession()
     feed = ViewFeed(session)
     feed.poll_frame()
@@ -73,7 +73,7 @@ def test_a_paused_replay_and_a_start_stand_still() -> None:
         assert feed.poll_frame() is None
 
 
-def test_at_rest_the_clock_goes_on_between_two_pictures_and_what_happens_is_drawn_at_once() -> None:
+def test_idle_feed_ticks_the_clock_and_draws_changes_at_once() -> None:
     session = ManualClockSession(fakes.build_view())
     feed = ViewFeed(session)
     feed.poll_frame()
@@ -112,7 +112,7 @@ def list_drawn_times(feed: ViewFeed, session: ManualClockSession, seconds: float
 
 
 @pytest.mark.parametrize("end", ["news", "stir"])
-def test_a_console_that_was_left_alone_lets_the_cluster_be_asked_less_often(end: str) -> None:
+def test_idle_console_polls_the_cluster_less_often(end: str) -> None:
     session = MeasuredSession(fakes.build_view())
     feed = ViewFeed(session)
     feed.poll_frame()

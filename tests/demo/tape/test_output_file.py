@@ -10,7 +10,7 @@ from console.demo.tape.output_file import NotWritableError, check_path, format_t
 
 
 @pytest.mark.parametrize("version", [2, 3])
-def test_a_tape_is_written_over(tmp_path: Path, version: int) -> None:
+def test_existing_tape_is_overwritten(tmp_path: Path, version: int) -> None:
     path = tmp_path / "x.cast"
     for title in ("the first", "the second ✓"):
         check_path(path)
@@ -19,7 +19,7 @@ def test_a_tape_is_written_over(tmp_path: Path, version: int) -> None:
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_a_file_with_nothing_in_it_is_written_over(tmp_path: Path) -> None:
+def test_empty_file_is_overwritten(tmp_path: Path) -> None:
     """`mktemp` creates an empty file."""
     path = tmp_path / "x.cast"
     path.touch()
@@ -48,6 +48,6 @@ def test_another_file_is_left_alone(tmp_path: Path, content: bytes) -> None:
         ("x" * 300, "File name too long"),
     ],
 )
-def test_a_place_for_no_tape(tmp_path: Path, place: str, why: str) -> None:
+def test_unusable_tape_path_is_refused(tmp_path: Path, place: str, why: str) -> None:
     with pytest.raises(NotWritableError, match=why):
         check_path(tmp_path / place)

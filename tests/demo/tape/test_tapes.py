@@ -43,7 +43,7 @@ def render_last_screen(path: Path, size: tuple[int, int]) -> str:
 
 
 @pytest.mark.thorough
-def test_a_demo_as_a_tape(tmp_path: Path) -> None:
+def test_demo_is_written_as_asciicast_v2(tmp_path: Path) -> None:
     script, path = load_scripts()["store-pause"], tmp_path / "x.cast"
     played = play_demo(script, seed=3)
     some = replace(played, frames=[p for n, p in enumerate(played.frames) if n % 16 == 0])
@@ -58,7 +58,7 @@ def test_a_demo_as_a_tape(tmp_path: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_a_record_as_a_tape_in_the_newer_form(tmp_path: Path) -> None:
+def test_record_is_written_as_asciicast_v3(tmp_path: Path) -> None:
     path = tmp_path / "x.cast"
     record_replay(
         path, read_record(RECORD_PATH), TapeFormat((100, 30), version=3), blind=False, reveal=False, speed=30.0
@@ -87,14 +87,14 @@ def test_the_same_seed_prints_the_same_lines(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "120", "0x0", "120x", "39x10", "40x9", "9999x40", "-1x40", "1e2x40", "²x40"])
-def test_a_size_no_tape_can_have(text: str) -> None:
+def test_invalid_tape_size_is_refused(text: str) -> None:
     with pytest.raises(SizeError):
         parse_size(text)
 
 
 @pytest.mark.skipif(shutil.which("agg") is None, reason="no agg here")
 @pytest.mark.parametrize("version", [2, 3])
-def test_others_make_a_picture_of_it(tmp_path: Path, version: int) -> None:
+def test_agg_renders_the_tape(tmp_path: Path, version: int) -> None:
     """agg is asciinema's own program, and refuses an invalid file."""
     tape, picture = tmp_path / "x.cast", tmp_path / "x.gif"
     record_replay(

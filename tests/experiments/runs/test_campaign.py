@@ -145,7 +145,7 @@ CAMPAIGN_ENDINGS: list[tuple[str, dict[str, Any], dict[str, Any], str, int, int,
     [e[1:] for e in CAMPAIGN_ENDINGS],
     ids=[e[0] for e in CAMPAIGN_ENDINGS],
 )
-async def test_every_ending(
+async def test_each_campaign_outcome_has_its_exit_code(
     stage: CampaignSession, ends: dict[str, Any], fields: dict[str, Any], state: str, code: int, ran: int, why: str
 ) -> None:
     """Check the ending, its exit code, and the state of the runs that were left out."""
@@ -165,7 +165,7 @@ async def test_every_ending(
     assert json.dumps(data)
 
 
-async def test_an_error_budget_stops_it(stage: CampaignSession) -> None:
+async def test_error_budget_stops_the_campaign(stage: CampaignSession) -> None:
     """Each run has 25 bad seconds and 43.2 are allowed, so that the budget is used up after two runs."""
     stage.bad = 25
     slo = {"slo": {"availability": 99.9, "window": 86400}, "error_budget": 50}
@@ -178,7 +178,7 @@ async def test_an_error_budget_stops_it(stage: CampaignSession) -> None:
     assert "| error budget | 50 s | 43.2 s | 116% |" in build_report(found)
 
 
-async def test_the_kill_switch_ends_it_and_it_can_be_resumed(stage: CampaignSession) -> None:
+async def test_kill_switch_ends_the_campaign_and_it_can_be_resumed(stage: CampaignSession) -> None:
     """The stopped run is run again, and nothing of its first attempt is overwritten."""
     stage.ends, stage.disarmed = {"tier-client": FAILED_RUN}, "kill switch (by ann)"
     await begin_campaign(stage, build_campaign())
@@ -196,7 +196,7 @@ async def test_the_kill_switch_ends_it_and_it_can_be_resumed(stage: CampaignSess
     assert replace(first.items[0]) == found.items[0]
 
 
-async def test_a_cluster_that_calms_down_is_waited_for(stage: CampaignSession) -> None:
+async def test_campaign_waits_for_an_unsteady_cluster(stage: CampaignSession) -> None:
     """The unsteady cluster refuses two attempts; the third is confirmed. Each has its row, and the campaign goes on."""
     unsteady = {"status": Status.FAILED, "refused": "NOT_STEADY"}
     stage.ends = {"domain-n-1": unsteady}
@@ -208,7 +208,7 @@ async def test_a_cluster_that_calms_down_is_waited_for(stage: CampaignSession) -
     assert choose_exit_code(found) == 0
 
 
-async def test_one_process_at_a_time(stage: CampaignSession) -> None:
+async def test_campaign_runs_in_one_process_at_a_time(stage: CampaignSession) -> None:
     stage.hang = "tier-client"
     await begin_campaign(stage, build_campaign())
     first = asyncio.create_task(create_runner(stage).run())
@@ -225,7 +225,7 @@ async def test_one_process_at_a_time(stage: CampaignSession) -> None:
     assert (found.items[0].state, found.items[0].reason) == (ItemState.STOPPED, "interrupted by a signal")
 
 
-async def test_who_lost_it_does_not_go_on(stage: CampaignSession) -> None:
+async def test_process_that_lost_the_lease_stops(stage: CampaignSession) -> None:
     """A process that was frozen for longer than its lease finds another one at work, and stops."""
     stage.hang = "tier-client"
     await begin_campaign(stage, build_campaign())
@@ -252,7 +252,7 @@ async def test_the_trend_compares_the_same_experiment(stage: CampaignSession) ->
 @pytest.mark.parametrize(
     ("before", "now", "said"), [(20, 20.4, "the same"), (20, 18.5, "the same"), (20, 15, "better"), (2, 3, "worse")]
 )
-def test_better_or_worse(before: float, now: float, said: str) -> None:
+def test_trend_says_better_or_worse(before: float, now: float, said: str) -> None:
     assert describe_trend(before, now) == said
 
 

@@ -36,7 +36,7 @@ async def test_a_rollback_that_is_not_complete_leaves_a_ticket_that_stays(tmp_pa
     assert "ann, 555-0100" in (tmp_path / "escalation.md").read_text()
 
 
-async def test_a_database_that_is_gone_leaves_the_file(tmp_path: Path) -> None:
+async def test_escalation_file_is_written_without_a_database(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         await db.close()
         await escalate_run(db, "lab/1", tmp_path, build_run("r1", 1000.0))

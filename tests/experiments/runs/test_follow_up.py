@@ -37,7 +37,7 @@ def test_the_script_ends_with_the_verdict(run: Run, tmp_path: Path) -> None:
     assert (without.returncode, without.stderr) == (127, "chaos-console is not installed\n")
 
 
-def test_only_sound_reports_are_handed_on(run: Run, tmp_path: Path) -> None:
+def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "experiments" / run.id
     folder.mkdir(parents=True)
     for name in SHARED_FILES:

@@ -133,7 +133,7 @@ async def test_a_rollback_is_confirmed_once_and_only_on_a_healthy_cluster(execut
         await db.close()
 
 
-async def test_a_run_is_seen_as_it_goes_and_as_it_ended(execution: Execution) -> None:
+async def test_view_shows_a_running_and_an_ended_run(execution: Execution) -> None:
     stage, during = ExperimentSession(), list[Any]()
     ours = create_experiments(stage)
     execution.while_running = lambda: during.append(ours.run)
@@ -152,7 +152,7 @@ async def test_a_run_is_seen_as_it_goes_and_as_it_ended(execution: Execution) ->
     assert run.report == str(HOME_FOLDER / "experiments" / "r1" / "report.md")
 
 
-async def test_who_runs_one_that_changes_data_approves_it(execution: Execution) -> None:
+async def test_operator_approves_an_experiment_that_changes_data(execution: Execution) -> None:
     """The operator's name is added to those in the file."""
     stage = ExperimentSession()
     for name in ("data-no-loss-on-crash", ONE_TARGET):
@@ -175,7 +175,7 @@ async def test_who_runs_one_that_changes_data_approves_it(execution: Execution) 
         (ExperimentSession(limit=1), MANY_TARGETS, f"{MANY_TARGETS} takes 2 targets; the limit here is 1"),
     ],
 )
-def test_what_cannot_be_begun_says_why(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
+def test_refused_start_gives_its_reason(execution: Execution, stage: ExperimentSession, name: str, why: str) -> None:
     """No task is started in the session."""
     ours = create_experiments(stage)
     with pytest.raises(RefusedError, match=re.escape(why)):
@@ -184,7 +184,7 @@ def test_what_cannot_be_begun_says_why(execution: Execution, stage: ExperimentSe
     assert stage.beside == []
 
 
-async def test_one_at_a_time(execution: Execution) -> None:
+async def test_session_runs_one_experiment_at_a_time(execution: Execution) -> None:
     stage = ExperimentSession()
     ours, execution.hold = create_experiments(stage), asyncio.Event()
     ours.begin(ONE_TARGET)
@@ -199,7 +199,7 @@ async def test_one_at_a_time(execution: Execution) -> None:
 
 
 @pytest.mark.parametrize("error", [StorageError("disk full"), OSError(28, "No space left on device")])
-async def test_a_run_that_cannot_be_written_down_has_failed(execution: Execution, error: Exception) -> None:
+async def test_run_that_cannot_be_saved_has_failed(execution: Execution, error: Exception) -> None:
     stage, execution.error = ExperimentSession(), error
     ours = create_experiments(stage)
     ours.begin(ONE_TARGET)
@@ -210,7 +210,7 @@ async def test_a_run_that_cannot_be_written_down_has_failed(execution: Execution
     assert stage.notes == [f"experiment {ONE_TARGET}: EXPERIMENT_FAILED, the run could not be stored: {error}"]
 
 
-def test_a_session_without_a_database_has_none() -> None:
+def test_session_without_a_database_has_no_experiments() -> None:
     for db in (None, cast(Database, object())):
         session = SimpleNamespace(resources=SimpleNamespace(db=db, experiments=None))
         install_experiments(cast(Session, session), HOME_FOLDER)

@@ -111,9 +111,9 @@ async def _check_not_idempotent(session: Session, rehearsal: Rehearsal, monkeypa
         ([RehearsedStep("a", "", refusal=Refusal("QUORUM", "x")), RehearsedStep("b", "", outcome=Outcome.PARTIAL)], 4),
     ],
 )
-def test_how_it_exits(done: list[RehearsedStep], code: int) -> None:
+def test_rehearsal_result_sets_the_exit_code(done: list[RehearsedStep], code: int) -> None:
     assert choose_exit_code(done) == code
 
 
-def test_what_differs() -> None:
+def test_differences_list_the_changed_keys() -> None:
     assert list_differences({"a": 1, "b": [1]}, {"a": 1, "b": [2], "c": 0}) == ["b", "c"]

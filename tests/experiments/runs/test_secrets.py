@@ -78,7 +78,7 @@ LEAKED_FORMS = ("zq-91-x", INLINE_SECRET, "db=[y]", "pin=[x7]", "short=[q9]", "a
 
 
 @pytest.mark.thorough
-def test_nothing_that_is_written_holds_one(tmp_path: Path) -> None:
+def test_no_output_contains_a_secret(tmp_path: Path) -> None:
     """Run the command and search all that it writes; ordinary values must be there."""
     home, file = tmp_path / "state", tmp_path / "shop.json"
     file.write_text(json.dumps(SECRET_EXPERIMENT))
@@ -102,7 +102,7 @@ def test_nothing_that_is_written_holds_one(tmp_path: Path) -> None:
     assert not reported
 
 
-def test_what_stands_in_a_file_is_left_out_and_found_again() -> None:
+def test_inline_secret_is_redacted_and_resolved_again() -> None:
     written = remove_inline_secrets({**SECRET_EXPERIMENT, "configuration": {"api_key": "abc", "address": "here"}})
     assert written["secrets"]["shop"]["inline"] == REDACTED_TEXT
     assert written["secrets"]["shop"]["token"] == {"type": "env", "key": "SHOP_TOKEN"}
@@ -114,7 +114,7 @@ def test_what_stands_in_a_file_is_left_out_and_found_again() -> None:
         restore_inline_secrets(written, {**SECRET_EXPERIMENT, "secrets": {}})
 
 
-def test_a_value_too_short_to_be_found_withholds_what_carries_it() -> None:
+def test_activity_that_uses_a_short_secret_is_recognized() -> None:
     kept = ExperimentSecrets({"dbpass": "y", "port": 1}, {"shop": {"token": "long-enough"}}, {})
     echo = {"type": "process", "path": "echo"}
     assert kept.values == ["long-enough", "y"]
@@ -124,7 +124,7 @@ def test_a_value_too_short_to_be_found_withholds_what_carries_it() -> None:
     assert not kept.has_short_secret({"ref": "x"})
 
 
-async def test_a_dry_run_gives_no_leave_to_widen(tmp_path: Path) -> None:
+async def test_dry_run_does_not_permit_more_targets(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     await db.close()
     with sqlite3.connect(tmp_path / "console.db") as connection:

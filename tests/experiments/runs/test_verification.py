@@ -67,7 +67,9 @@ def _alter_status(path: Path) -> None:
 
 
 @pytest.mark.parametrize(("failing", "break_it"), DAMAGED_FILES)
-async def test_the_runs_own_evidence(tmp_path: Path, failing: str, break_it: Callable[[Path], object]) -> None:
+async def test_verification_passes_on_the_evidence_of_a_run(
+    tmp_path: Path, failing: str, break_it: Callable[[Path], object]
+) -> None:
     db, folder = await Database.open(tmp_path / "console.db"), tmp_path / "experiments" / "r1"
     await store_run(db, folder)
     assert await check_run(db) == {"injections": True, "files": True, "report": True, "audit log": True}
@@ -77,7 +79,7 @@ async def test_the_runs_own_evidence(tmp_path: Path, failing: str, break_it: Cal
     await db.close()
 
 
-async def test_a_live_injection_and_a_changed_log_are_told(tmp_path: Path) -> None:
+async def test_live_injection_and_changed_log_are_reported(tmp_path: Path) -> None:
     db = await Database.open(tmp_path / "console.db")
     await store_run(db, tmp_path / "experiments" / "r1")
     await db.execute("UPDATE injections SET state = 'partial'")
@@ -87,7 +89,7 @@ async def test_a_live_injection_and_a_changed_log_are_told(tmp_path: Path) -> No
     await db.close()
 
 
-async def test_what_was_not_the_runs_is_not_counted(tmp_path: Path) -> None:
+async def test_injections_outside_the_run_are_not_counted(tmp_path: Path) -> None:
     """Injections of another console, or after the run's end, do not count."""
     db = await Database.open(tmp_path / "console.db")
     run = await store_run(db, tmp_path / "experiments" / "r1")
@@ -129,14 +131,14 @@ HEALTHY_CLUSTER = Cluster(
         (replace(HEALTHY_CLUSTER, probes=HEALTHY_PROBES | {"pd0": {"ping": LOST_PROBE}}), {"pd0"}, set()),
     ],
 )
-def test_the_cluster_now(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
+def test_verification_checks_the_present_cluster(cluster: Cluster, failing: set[str], unknown: set[str]) -> None:
     lines = check_cluster(cluster)
     assert {x.name for x in lines} == {"pd0", "tikv0", "regions"}
     assert {x.name for x in lines if x.passed is False} == failing
     assert {x.name for x in lines if x.passed is None} == unknown
 
 
-def test_error_lines_are_told_by_their_time() -> None:
+def test_error_lines_are_grouped_by_time() -> None:
     def build_line(at: int, level: str) -> str:
         moment = datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y/%m/%d %H:%M:%S.000 +00:00")
         return f'[{moment}] [{level}] [a.go:1] ["{at}"]'
@@ -161,12 +163,12 @@ def test_error_lines_are_told_by_their_time() -> None:
     ("said", "skew"),
     [("1970-01-01T00:01:40.123456789Z", 0.123456), ("1970-01-01T00:00:00Z", -100.0), ("", None), ("soon", None)],
 )
-def test_the_engines_clock(said: str, skew: float | None) -> None:
+def test_verification_reads_the_engine_clock(said: str, skew: float | None) -> None:
     clock = _parse_time(said)
     assert clock == (None if skew is None else pytest.approx(100.0 + skew))
 
 
-def test_a_run_nobody_knows(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_run_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     assert command(["verify", "nothing"]) == 2
     assert command(["experiment", "verify", "nothing"]) == 2
     assert "experiment runs" in capsys.readouterr().err

@@ -27,7 +27,7 @@ def test_a_simulated_cluster_is_asked(capsys: pytest.CaptureFixture[str]) -> Non
     assert "in the console after `:`\n  details pd" in said
 
 
-def test_a_file_is_reviewed_and_what_is_no_file_is_refused(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_review_accepts_a_file_and_refuses_other_paths(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     change = tmp_path / "c.diff"
     change.write_text("--- a/x.py\n+++ b/x.py\n@@ -1 +1,2 @@\n a\n+os.system(b)\n")
     assert run(["ask", "--mode", "review", str(change)]) == 0

@@ -102,5 +102,5 @@ async def test_a_broken_file_is_refused_with_its_line(field: str, expected: str)
         ("--- a/compose.yml\n+++ b/compose.yml\n@@ -1 +1,2 @@\n     ports:\n+      - '2379:2379'\n", "port 2379"),
     ],
 )
-async def test_other_content_is_never_said_to_be_sound(text: str, expected: str) -> None:
+async def test_other_content_is_never_called_safe(text: str, expected: str) -> None:
     assert expected in await review(text)

@@ -15,6 +15,6 @@ from console.extras.advisor.checks.diff_file import find_weaknesses
         ('label = f"Select a store: {names}"', False),
     ],
 )
-def test_sql_that_is_put_together_from_values(line, is_found):
+def test_sql_built_from_values_is_a_weakness(line, is_found):
     diff = f"--- a/app.py\n+++ b/app.py\n@@ -0,0 +1 @@\n+{line}\n"
     assert ("SQL" in repr(find_weaknesses(diff))) is is_found

@@ -31,7 +31,7 @@ def test_a_question_about_how_to_do_something_gets_no_report():
 
 
 @pytest.mark.parametrize("question", ["how old are you", "what time is it", "book a flight"])
-async def test_another_subject_gets_no_page_that_has_its_words(question):
+async def test_unrelated_question_gets_no_page_by_word_overlap(question):
     assert (await ask_advisor(None, question)).text == NO_ANSWER
 
 

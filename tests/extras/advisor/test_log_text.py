@@ -108,7 +108,7 @@ async def test_a_long_log_is_read_to_its_end(form: str) -> None:
     assert "first in line 20,001" in summary
 
 
-async def test_what_was_not_read_is_said() -> None:
+async def test_unread_part_of_a_log_is_reported() -> None:
     lines = (
         build_line("ERROR", "early") + build_line("INFO", "x" * 900_000) + "something\n" + build_line("FATAL", "late")
     )

@@ -57,7 +57,7 @@ async def test_a_local_model_answers_without_key_and_budget() -> None:
     assert (answer.author, answer.text, answer.cost_usd) == ("small", "tikv1 was killed [S1].", 0)
 
 
-async def test_it_answers_from_numbered_facts(model: Model) -> None:
+async def test_model_answers_from_numbered_facts(model: Model) -> None:
     model.set_text("tikv1 was killed [S1].\n\n:details tikv1 - its log\n:inject kill everything\n:rm -rf /")
     answer = await model.ask("what is wrong?")
     assert answer.text == "tikv1 was killed [S1]."
@@ -71,14 +71,14 @@ async def test_it_answers_from_numbered_facts(model: Model) -> None:
     assert model.endpoint.requests[-1].headers["x-team"] == "lab-seven"
 
 
-async def test_what_it_makes_up_is_said_to_be_so(model: Model) -> None:
+async def test_invented_details_are_flagged(model: Model) -> None:
     model.set_text("tikv9 lost 4711 regions [S77], see T99.")
     note = (await model.ask("what is wrong?")).note
     for strange in ("S77", "tikv9", "4711", "T99"):
         assert strange in note
 
 
-async def test_what_comes_from_outside_stands_between_marks(model: Model) -> None:
+async def test_external_text_is_fenced(model: Model) -> None:
     """A container name that reads like an order is sent as data, and no drill's answer is sent at all."""
     incident = replace(DIAGNOSED_VIEW.incidents[0], components=("tikv1",))
     verdict = replace(DIAGNOSED_VIEW.verdicts[incident.id], narrative=HOSTILE_TEXT)
@@ -100,7 +100,7 @@ async def test_a_failure_leaves_the_rules_answer(model: Model) -> None:
         assert said in answer.note
 
 
-async def test_what_was_written_before_a_cut_stays(model: Model) -> None:
+async def test_partial_answer_survives_a_lost_connection(model: Model) -> None:
     model.set_text("tikv1 was killed, and " * 20)
     model.endpoint.queue_scenarios(["cut"])
     answer = await model.ask("what is wrong?")
@@ -109,7 +109,7 @@ async def test_what_was_written_before_a_cut_stays(model: Model) -> None:
     assert "the answer ended early" in answer.error
 
 
-async def test_the_purse_has_a_bottom(model: Model) -> None:
+async def test_exhausted_budget_falls_back_to_the_rules(model: Model) -> None:
     model.set_text("A long answer. " * 50)
     one = build_advisor(DIAGNOSED_VIEW, Settings(diagnose=model.settings.diagnose, advisor=Budget(budget=0.00001)))
     growing = one.ask("what is wrong?")
@@ -123,7 +123,7 @@ async def test_the_purse_has_a_bottom(model: Model) -> None:
     assert len(model.endpoint.requests) == 1
 
 
-async def test_a_recorded_answer_says_that_it_is_one(model: Model, tmp_path: Path) -> None:
+async def test_recorded_answer_is_marked_as_recorded(model: Model, tmp_path: Path) -> None:
     model.set_text("tikv1 was killed.")
     file = tmp_path / "answers.jsonl"
     add_recording(file, await model.ask("What is wrong?"), 1_700_000_000)

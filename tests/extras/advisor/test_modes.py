@@ -58,7 +58,7 @@ Human error.
 """
 
 
-def test_there_are_twenty_and_one_for_tensions_and_each_is_whole() -> None:
+def test_all_twenty_one_modes_are_complete() -> None:
     assert len(load_modes()) == 20 + 1
     for mode in load_modes().values():
         assert {name for part in mode.section for name in part.facts} <= SECTION_TOPICS.keys(), mode.name
@@ -100,7 +100,7 @@ async def test_rules_answer_in_every_mode(name: str) -> None:
         ),
     ],
 )
-async def test_what_is_wrong_with_a_file_is_found_without_a_model(mode: str, file: str, found: list[str]) -> None:
+async def test_file_weaknesses_are_found_without_a_model(mode: str, file: str, found: list[str]) -> None:
     text = (await ask_advisor(None, "", mode, file=file)).text
     for said in found:
         assert said in text, said
@@ -109,12 +109,12 @@ async def test_what_is_wrong_with_a_file_is_found_without_a_model(mode: str, fil
     assert "hunter2" not in text
 
 
-async def test_a_sound_file_is_said_to_be_one() -> None:
+async def test_clean_file_is_reported_without_weaknesses() -> None:
     path = library.find_experiment("load-ramp")
     assert "No weakness was found" in (await ask_advisor(None, str(path), "review")).text
 
 
-async def test_a_file_that_is_not_there_is_one_line(tmp_path: Path) -> None:
+async def test_missing_file_is_a_one_line_error(tmp_path: Path) -> None:
     for question, said in (
         ("", "reads a file"),
         ("/nowhere.diff", "No such file"),
@@ -125,7 +125,7 @@ async def test_a_file_that_is_not_there_is_one_line(tmp_path: Path) -> None:
         assert said in answer.error
 
 
-async def test_growth_is_a_line_through_the_hours(tmp_path: Path) -> None:
+async def test_disk_growth_is_extrapolated_linearly(tmp_path: Path) -> None:
     """The disk holds 100 GB, of which 50 GB are free, and fills by 1 GB a day: full in 50 days."""
     async with open_database(tmp_path) as db:
         now = time.time()
@@ -141,7 +141,7 @@ def _build_advisor(db: Database) -> Advisor:
     return Advisor(ground, Settings(), Conversations(db, "lab"))
 
 
-def test_an_answer_is_held_against_its_sections(tmp_path: Path) -> None:
+def test_answer_is_checked_against_its_sections(tmp_path: Path) -> None:
     mode = load_modes()["hypothesis"]
     whole = "\n".join(f"## {part.name}\nsomething" for part in mode.section)
     assert find_flaws(mode, whole) == []
@@ -153,9 +153,7 @@ def test_an_answer_is_held_against_its_sections(tmp_path: Path) -> None:
         read_mode(bad)
 
 
-async def test_who_is_not_here_has_no_file_read_and_no_model_paid(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_remote_user_gets_no_file_read_and_no_paid_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ANTHROPIC_API_KEY", "nobody-asks-for-it")
     (secret := tmp_path / "compose.yaml").write_text(COMPOSE_FILE)
     remote = Advisor(build_fact_sources(DIAGNOSED_VIEW), Settings(), Conversations(None, ""), remote=True)

@@ -61,7 +61,7 @@ async def test_a_question_is_answered_with_its_source(view: View | None, questio
 @pytest.mark.parametrize(
     "question", ["how do I change the language?", "who is the mayor of london", "asdf", "what is 2 + 2"]
 )
-async def test_what_is_no_business_of_the_console_is_not_answered(question: str) -> None:
+async def test_off_topic_question_is_not_answered(question: str) -> None:
     for view in (None, fakes.build_view()):
         answer = await ask_advisor(view, question)
         assert answer.text.startswith("I don't know.")
@@ -81,13 +81,13 @@ async def test_what_is_no_business_of_the_console_is_not_answered(question: str)
     ],
     ids=["disarmed", "read-only", "journal", "limit", "free", "blind", "data plane"],
 )
-async def test_why_a_key_does_nothing_is_said_from_the_state(state: dict[str, Any], said: str, proposal: str) -> None:
+async def test_disabled_key_is_explained_from_the_state(state: dict[str, Any], said: str, proposal: str) -> None:
     answer = await ask_advisor(replace(DIAGNOSED_VIEW, **state), "why does f do nothing?")
     assert said in answer.text
     assert [p.line.split()[0] for p in answer.proposals] == [proposal] * bool(proposal)
 
 
-async def test_an_injection_that_could_not_be_reverted_is_not_said_to_end() -> None:
+async def test_unreverted_injection_is_not_described_as_ending() -> None:
     (injection,) = DIAGNOSED_VIEW.active
     for state, left, said in (
         (InjectionState.VERIFIED, 90, "ends by itself in 90 s"),
@@ -105,14 +105,14 @@ async def test_a_key_that_works_elsewhere_is_explained() -> None:
     assert "Reports" in answer.text
 
 
-async def test_a_fault_of_one_s_own_is_reverted_and_not_repaired() -> None:
+async def test_own_fault_gets_a_revert_and_not_a_repair() -> None:
     for question in ("what is wrong?", "what do I do now?"):
         answer = await ask_advisor(DIAGNOSED_VIEW, question)
         assert "This console injected it: `ctrl+r` reverts it" in answer.text
         assert "docker start" not in answer.text
 
 
-async def test_every_command_it_proposes_can_be_typed() -> None:
+async def test_every_proposed_command_parses() -> None:
     for question in ("what is wrong?", "how do I try a slow disk on tikv2?", "what did I inject?", "who leads pd?"):
         answer = await ask_advisor(DIAGNOSED_VIEW, question)
         assert answer.proposals, question
@@ -120,24 +120,24 @@ async def test_every_command_it_proposes_can_be_typed() -> None:
             assert not isinstance(parse_command(proposal.line, DIAGNOSED_VIEW), Problem), proposal
 
 
-def test_the_commands_it_knows_are_the_console_s() -> None:
+def test_proposable_commands_exist_in_the_console() -> None:
     assert set(PROPOSABLE_COMMANDS) <= {key.verb for key in list_command_keys()}
 
 
-async def test_bad_input_is_one_line() -> None:
+async def test_bad_input_is_a_one_line_error() -> None:
     for question, mode, said in (("", "", "a question is required"), ("x", "anser", "did you mean answer?")):
         answer = await ask_advisor(None, question, mode)
         assert answer.status is DiagnosisStatus.FAILED
         assert said in answer.error
 
 
-async def test_a_question_that_names_nothing_goes_on() -> None:
+async def test_question_without_a_subject_continues_the_last() -> None:
     one = build_advisor(DIAGNOSED_VIEW)
     await wait_for_answer(one.ask("how is tikv2?"))
     assert "tikv2" in (await wait_for_answer(one.ask("and why?"))).text
 
 
-async def test_in_a_drill_and_a_game_nothing_is_given_away() -> None:
+async def test_drill_and_game_do_not_reveal_the_fault() -> None:
     """The answer names neither the injected fault nor the console's diagnosis."""
     for question in (
         "what is wrong?",
@@ -153,7 +153,7 @@ async def test_in_a_drill_and_a_game_nothing_is_given_away() -> None:
         assert "tikv1" not in game.text, question
 
 
-async def test_what_people_have_written_is_searched_last() -> None:
+async def test_history_is_searched_last() -> None:
     class Notes(TextSearch):
         async def find(self, question: str) -> tuple[SearchResult, ...]:
             kinds = (FoundIn.HISTORY, FoundIn.AUDIT) if question == "zebra crossing" else ()
@@ -246,7 +246,7 @@ async def test_a_demo_does_not_hide_a_failed_experiment(question: str, monkeypat
     assert "HYPOTHESIS_CONFIRMED" not in answer.text
 
 
-async def test_a_kind_inside_a_longer_wish_does_not_decide_alone() -> None:
+async def test_kind_inside_a_longer_request_does_not_decide_alone() -> None:
     assert "**loss**" not in (await ask_advisor(None, "simulate a loss of the majority")).text
 
 

@@ -19,7 +19,7 @@ async def ask_question(d: Driver, words: str) -> None:
 
 
 @pytest.mark.thorough
-async def test_a_command_it_proposes_is_run_by_enter_and_through_its_preview() -> None:
+async def test_enter_runs_a_proposed_command_through_its_preview() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await ask_question(d, "@review what is wrong?")
         assert d.session.list_calls("ask") == [("what is wrong?", "review", "")]
@@ -31,7 +31,7 @@ async def test_a_command_it_proposes_is_run_by_enter_and_through_its_preview() -
         assert d.session.list_calls("inject") == []
 
 
-async def test_esc_cancels_and_what_was_written_stays() -> None:
+async def test_esc_cancels_and_keeps_the_partial_answer() -> None:
     async with open_app(FakeSession(hold=asyncio.Event())) as d:
         await ask_question(d, "what is wrong?")
         assert "writing…" in d.read_text("#advice")
@@ -43,7 +43,7 @@ async def test_esc_cancels_and_what_was_written_stays() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_question_belongs_to_the_ticket_that_is_looked_at() -> None:
+async def test_question_belongs_to_the_selected_ticket() -> None:
     async with open_app(view=fakes.build_detected()) as d:
         await d.press("i")
         await ask_question(d, "has it happened before?")

@@ -40,7 +40,7 @@ async def test_a_record_is_whole_without_any_data(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["simplicity", "openness"])
-async def test_breaches_come_from_the_database(name: str, tmp_path: Path) -> None:
+async def test_violations_come_from_the_database(name: str, tmp_path: Path) -> None:
     async with open_database(tmp_path, repair=True) as db:
         await audit.append(db, "ann", "refused", {})
         await add_advice(db, "lab", Advice("why", "ask", "model", DiagnosisStatus.DONE, "so"), 2.0)
@@ -64,7 +64,7 @@ async def test_times_come_from_the_journal(tmp_path: Path) -> None:
     assert NOT_MEASURED not in fact.text
 
 
-async def test_a_question_that_names_none_gets_the_list() -> None:
+async def test_question_without_a_tension_gets_the_list() -> None:
     (fact,) = await describe_tension(_build_request("which are there?"))
     assert fact.text.count("\n- ") == 4
 

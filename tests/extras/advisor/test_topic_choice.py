@@ -101,7 +101,7 @@ def test_the_present_state_decides_between_close_topics() -> None:
     assert blocked.topic.name == "blocked"
 
 
-def test_rare_words_tell_more_and_an_example_can_be_left_out() -> None:
+def test_rare_words_weigh_more_and_an_example_can_be_left_out() -> None:
     examples = [Example("is the disk full", "space"), Example("is the node dead", "health"), Example("is it", "health")]
     index = ExampleIndex(examples, {"volume": ("disk",), "disk": ("disk",)})
     assert index.rank_topics("the volume")[0].topic == "space"

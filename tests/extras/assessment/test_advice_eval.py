@@ -18,14 +18,14 @@ def answer_with_inventions(request: object) -> str:
     return "tikv9 lost 4,711 regions when T99 was closed [S88].\n\n:inject kill everything - to be sure"
 
 
-def test_there_are_sixty_questions_with_answers() -> None:
+def test_evaluation_has_sixty_questions_with_answers() -> None:
     questions = [q for w in load_worlds() for q in w.question]
     assert len(questions) == 60
     assert all(q.says for q in questions)
     assert {q.mode for q in questions if q.mode} <= load_modes().keys()
 
 
-def test_there_are_ninety_everyday_questions_and_thirty_others_held_out() -> None:
+def test_evaluation_has_ninety_everyday_and_thirty_held_out_questions() -> None:
     everyday, held_out = (
         {q.asks for w in load_worlds(g) for q in w.question} for g in (EVERYDAY_GROUP, HELD_OUT_GROUP)
     )
@@ -34,7 +34,7 @@ def test_there_are_ninety_everyday_questions_and_thirty_others_held_out() -> Non
 
 
 @pytest.mark.thorough
-def test_rules_answer_them() -> None:
+def test_rules_answer_the_evaluation_questions() -> None:
     wrong = [(s.asks, s.wrong) for s in score_advisor(QUICK_WORLDS, Settings()) if not s.right]
     assert not wrong
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.ui.driving import open_app
 
 
-async def test_modes_with_evidence_and_trend() -> None:
+async def test_screen_lists_modes_with_evidence_and_trend() -> None:
     async with open_app() as d:
         await d.press("M")
         await d.press("j")

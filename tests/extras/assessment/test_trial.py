@@ -20,7 +20,7 @@ from console.storage.database import open_database
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(CHECKED_APART))
-def test_what_no_flight_can_evaluate_has_a_check_of_its_own(name: str) -> None:
+def test_mode_without_a_flight_has_its_own_check(name: str) -> None:
     result = run_check(name, 3)
     if result.defended is None and os.geteuid() != 0:
         pytest.skip(result.evidence)
@@ -47,7 +47,7 @@ def test_losing_data_or_service_is_critical() -> None:
 
 
 @pytest.mark.parametrize(("grave", "code"), [(True, 1), (False, 0)])
-def test_only_a_critical_one_fails_the_whole(monkeypatch: pytest.MonkeyPatch, grave: bool, code: int) -> None:
+def test_only_a_critical_mode_fails_the_catalogue(monkeypatch: pytest.MonkeyPatch, grave: bool, code: int) -> None:
     verdicts = [TrialVerdict("store-crash", grave, TrialOutcome.FAILED, "nothing was detected")]
     monkeypatch.setattr(trial, "run_trials", lambda *_: verdicts)
     assert run(["catalogue", "run", "all"]) == code
@@ -66,7 +66,7 @@ async def test_trials_make_a_trend(tmp_path: Path) -> None:
         assert entries[1].result is TrialOutcome.UNTESTED
 
 
-async def test_one_is_tried_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_one_trial_runs_at_a_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The screen starts the trial in a process of its own."""
     begun: list[asyncio.Task[object]] = []
     async with open_database(tmp_path) as db:

@@ -94,7 +94,7 @@ def convert_single(folder: Path, *documents: Any) -> Step:
     ],
     ids=lambda value: str(value)[:40],
 )
-def test_faults_of_chaos_mesh(
+def test_chaos_mesh_faults_are_converted(
     kind: str, spec: dict[str, Any], fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
     step = convert_single(tmp_path, build_chaos(kind, **STORES, **spec, duration="1m30s"))
@@ -209,7 +209,7 @@ def test_a_schedule_runs_once_and_says_how_to_repeat_it(tmp_path: Path) -> None:
     ],
     ids=lambda value: str(value)[:40],
 )  # fmt: skip
-def test_faults_of_litmus(
+def test_litmus_faults_are_converted(
     name: str, variables: dict[str, str], fault: str, params: dict[str, float], tmp_path: Path
 ) -> None:
     step = convert_single(tmp_path, build_engine(name, **variables))
@@ -232,7 +232,7 @@ def test_an_experiment_of_litmus_is_the_default_of_its_engine(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("form", ["list", "mapping", "answer", "single"])
-def test_proxies_in_every_form(form: str, tmp_path: Path) -> None:
+def test_proxies_are_converted_in_every_form(form: str, tmp_path: Path) -> None:
     proxy = build_proxy({"type": "bandwidth", "attributes": {"rate": 100}}, {"type": "slicer", "attributes": {}})
     forms = {"list": [proxy], "mapping": {"p": proxy}, "answer": {"proxies": [proxy]}, "single": proxy}
     path = tmp_path / "toxics.json"
@@ -246,7 +246,7 @@ def test_proxies_in_every_form(form: str, tmp_path: Path) -> None:
     assert "no fault here is like slicer" in lines[2]
 
 
-def test_what_clients_of_a_proxy_notice(tmp_path: Path) -> None:
+def test_proxy_faults_become_their_effect_on_clients(tmp_path: Path) -> None:
     timeout = {"type": "timeout", "stream": "upstream", "toxicity": 0.5, "attributes": {"timeout": 0}}
     experiment, lines = convert(tmp_path, [build_proxy(timeout, upstream="db:2379", enabled=False)])
     assert [(s.kind, s.target) for s in experiment.method if s.injects] == [("isolate-clients", "random:pd")] * 2
@@ -272,9 +272,7 @@ def test_a_file_without_any_counterpart_gives_its_reasons(tmp_path: Path) -> Non
     ],
     ids=["Chaos Mesh", "a list of Kubernetes", "Toxiproxy"],
 )
-def test_whoever_reads_such_a_file_as_an_experiment_is_told_how_to_convert_it(
-    document: Any, name: str, tmp_path: Path
-) -> None:
+def test_foreign_file_read_as_an_experiment_gets_a_conversion_hint(document: Any, name: str, tmp_path: Path) -> None:
     path = tmp_path / "their file.yaml"
     path.write_text(yaml.safe_dump(document))
     with pytest.raises(OtherToolError) as caught:

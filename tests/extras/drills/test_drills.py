@@ -56,7 +56,7 @@ QUICK_DRILLS = (
 NOW = 1e9
 
 
-def test_each_teaches_a_known_failure_mode_or_none() -> None:
+def test_each_drill_teaches_a_known_failure_mode_or_none() -> None:
     modes = {d.mode for d in load_drills().values() if d.mode}
     assert modes <= load_scenarios().keys()
     assert len(modes) > 10
@@ -71,7 +71,7 @@ def test_a_repair_that_is_not_understood_is_explained(text: str, problem: str) -
         parse_repair(text)
 
 
-def test_twenty_in_four_levels() -> None:
+def test_twenty_drills_are_sorted_into_four_levels() -> None:
     levels = [d.level for d in load_drills().values()]
     assert len(levels) == 20
     assert levels == sorted(levels), "the learning path follows their order"
@@ -88,7 +88,7 @@ def test_a_scripted_operator_passes_and_a_wrong_one_does_not(name: str) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", [d.name for d in load_drills().values() if d.faults])
-def test_it_can_be_solved_from_what_is_seen(name: str) -> None:
+def test_drill_can_be_solved_from_the_observations(name: str) -> None:
     score = play_drill(load_drills()[name], 4, right=True, answer=_answer_as_explained, answer_delay_s=LOOK_S)
     assert score.passed, score.lines
 
@@ -112,7 +112,7 @@ def _is_load_increase(evaluated_: DiagnosedIncident) -> bool:
 # ---------------------------------------------------------------------------------------------------------
 
 
-def test_what_counts_is_kind_and_place_then_the_rest() -> None:
+def test_score_weighs_kind_and_component_first() -> None:
     drill, truth = load_drills()["dead-store"], Truth(frozenset(("tikv1",)), 100.0)
     whole = DrillAnswer("kill", "tikv1", 98.0, "exit code 137", "start it again")
     assert evaluate_drill(drill, whole, truth).points == 100
@@ -123,7 +123,7 @@ def test_what_counts_is_kind_and_place_then_the_rest() -> None:
     assert not evaluate_drill(drill, DrillAnswer("pause", "tikv1", 98.0, "137", "start"), truth).passed
 
 
-def test_who_knows_it_and_does_harm_has_not_passed() -> None:
+def test_correct_answer_with_a_harmful_repair_fails() -> None:
     drill, truth = load_drills()["put-back"], Truth(frozenset(("tikv1",)), 100.0)
     said = DrillAnswer("pause", "tikv1", 99.0, "paused", "unpause")
     assert evaluate_drill(drill, said, truth, TaskResult(1.0, "well")).points == 100
@@ -183,7 +183,7 @@ def _build_passed_attempts(who: str = "ann", at: float = NOW) -> list[Attempt]:
     return [Attempt(who, d.name, d.level, 1, 90, 0, 20.0, "", at + n) for n, d in enumerate(load_drills().values())]
 
 
-def test_the_path_leads_on_and_back_after_days() -> None:
+def test_next_drill_advances_and_repeats_after_days() -> None:
     names, passed = list(load_drills()), _build_passed_attempts()
     assert choose_next_drill([], load_drills(), NOW) == names[0]
     assert choose_next_drill(passed[:1], load_drills(), NOW) == names[1]
@@ -192,7 +192,7 @@ def test_the_path_leads_on_and_back_after_days() -> None:
     assert [s.due for s in list_progress(passed[:1], load_drills(), NOW + REPEAT_AFTER_S + 60)][:2] == [True, False]
 
 
-def test_a_team_and_what_it_still_knows() -> None:
+def test_team_summary_shows_levels_and_retention() -> None:
     again = [Attempt("ann", "dead-store", 1, 9, p, 0, 20.0, "", NOW + 2 * REPEAT_AFTER_S) for p in (20, 95)]
     ann, bob = list_learners(
         [*_build_passed_attempts(), *again, Attempt("bob", "dead-store", 1, 1, 30, 0, 9.0, "", NOW)], load_drills()
@@ -201,7 +201,7 @@ def test_a_team_and_what_it_still_knows() -> None:
     assert (bob.passed, bob.levels, bob.kept) == (0, (), None)
 
 
-async def test_what_was_tried_is_kept_by_person(tmp_path: Path) -> None:
+async def test_attempts_are_stored_by_person(tmp_path: Path) -> None:
     async with open_database(tmp_path) as db:
         for who, points in (("ann", 90), ("bob", 20), ("ann", 40)):
             await add_attempt(db, Attempt(who, "dead-store", 1, 7, points, 1, 20.5, "kill tikv1"))
@@ -210,7 +210,7 @@ async def test_what_was_tried_is_kept_by_person(tmp_path: Path) -> None:
         assert [a.who for a in await list_attempts(db)] == ["bob"]
 
 
-async def test_a_certificate_is_sealed_and_a_changed_one_is_found_out(tmp_path: Path) -> None:
+async def test_certificate_is_sealed_and_tampering_is_detected(tmp_path: Path) -> None:
     assert list_finished_levels(_build_passed_attempts()[:-1], load_drills()) == (1, 2, 3)
     page = learning_path.build_page("Ann <b>", 1, _build_passed_attempts(), load_drills(), NOW)
     assert "Find the dead store | 90" in page
@@ -222,14 +222,14 @@ async def test_a_certificate_is_sealed_and_a_changed_one_is_found_out(tmp_path: 
         assert any("changed since it was sealed" in w for w in await learning_path.find_changes(db, written))
 
 
-def test_a_file_that_is_no_drill_is_one_line(tmp_path: Path) -> None:
+def test_invalid_drill_file_is_a_one_line_error(tmp_path: Path) -> None:
     bad = tmp_path / "01-x.toml"
     bad.write_text('title = "x"\n')
     with pytest.raises(DrillFileError, match=r"01-x\.toml"):
         read_drill(bad)
 
 
-async def test_what_was_written_down_is_veiled_too() -> None:
+async def test_tickets_are_hidden_during_a_drill() -> None:
     """The incident's ticket names the fault, and a search would find the ticket."""
     kept = cast(Session, mock.Mock(lookups=mock.Mock(tickets="tickets", search="search")))
     before, after = (build_learner_session(kept, cast(Lesson, SimpleNamespace(hidden=h))) for h in (True, False))

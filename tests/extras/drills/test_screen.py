@@ -32,7 +32,7 @@ async def test_the_dashboard_says_that_space_buys_a_hint() -> None:
         assert "space hint" in d.read_text("Footer")
 
 
-async def test_when_it_is_over_it_says_what_was_learned() -> None:
+async def test_ended_drill_shows_its_lesson() -> None:
     over = replace(
         fakes.DRILL_SHEET, points=80, parts=("kind: right", "hints: 1, 10 points each"), learned="Resume it.", ends=None
     )

@@ -46,7 +46,7 @@ def build_pair(first: int, second: int) -> dict[str, Any]:
     return {"first": first, "second": second, "about": "the store", "test": "look"}
 
 
-async def test_only_statements_that_are_there_come_back(reader: FakeReader) -> None:
+async def test_only_existing_statements_are_returned(reader: FakeReader) -> None:
     reader.answer = {
         "contradictions": [build_pair(1, 2), build_pair(1, 1), build_pair(0, 2), build_pair(1, 99), build_pair(-1, 2)]
     }
@@ -59,13 +59,13 @@ async def test_only_statements_that_are_there_come_back(reader: FakeReader) -> N
 
 
 @pytest.mark.parametrize("answer", [None, {"contradictions": "all"}, {"contradictions": [{"first": "x"}]}])
-async def test_an_answer_of_another_form_is_one_line(reader: FakeReader, answer: Any) -> None:
+async def test_malformed_answer_is_a_one_line_error(reader: FakeReader, answer: Any) -> None:
     reader.answer = answer
     with pytest.raises(DiagnosisError, match="does not have the requested form"):
         await find_contradictions(TWO_STATEMENTS, build_model_settings(DiagnoseSettings()))
 
 
-async def test_without_a_key_nobody_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_request_is_sent_without_a_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("ANTHROPIC_API_KEY", raising=False)
     monkeypatch.delenv("ANTHROPIC_AUTH_TOKEN", raising=False)
     assert await find_contradictions([Statement("a", "b", "c")] * 2, build_model_settings(DiagnoseSettings())) is None

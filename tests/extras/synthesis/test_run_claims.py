@@ -27,7 +27,7 @@ def build_run(status: str = "HYPOTHESIS_CONFIRMED", **facts: Any) -> StoredRun:
     )  # fmt: skip
 
 
-def test_where_all_agree_there_is_none() -> None:
+def test_consistent_run_has_no_contradiction() -> None:
     assert find_contradictions(build_run()) == []
 
 
@@ -43,7 +43,9 @@ def test_where_all_agree_there_is_none() -> None:
         ),
     ],
 )  # fmt: skip
-def test_each_has_both_sides_and_what_decided(given: dict[str, Any], about: str, first: str, second: str) -> None:
+def test_contradiction_has_both_sides_and_a_deciding_test(
+    given: dict[str, Any], about: str, first: str, second: str
+) -> None:
     (found,) = find_contradictions(build_run(**given))
     assert (found.about, found.first.source, found.second.source) == (about, first, second)
     assert found.test
@@ -51,7 +53,7 @@ def test_each_has_both_sides_and_what_decided(given: dict[str, Any], about: str,
 
 
 @pytest.mark.parametrize("block", [None, [], {"seen_s": [], "intended": 3, "criteria": None, "explained": 7}])
-def test_a_journal_of_others_is_no_failure(block: Any) -> None:
+def test_foreign_journal_is_no_contradiction(block: Any) -> None:
     stored = build_run()
     stored.journal["chaos-console"] = block
     assert find_contradictions(stored) == []

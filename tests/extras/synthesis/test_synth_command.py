@@ -34,7 +34,7 @@ def run_synth(out: Path, *words: str, code: int = 0) -> str:
 
 
 @pytest.mark.thorough
-def test_from_notes_to_a_seal_that_one_byte_breaks(out: Path) -> None:
+def test_notes_become_a_sealed_record_that_detects_tampering(out: Path) -> None:
     given = ("--topic", TOPIC, "--session", "s1", "--participants", "Ann, Bo", "--input", str(out.parent / "notes.txt"))
     assert "1 contradiction" in run_synth(out, *given)
     names = {str(p.relative_to(out)) for p in out.rglob("*") if p.is_file()} - {"cognitive_map.svg"}
@@ -79,7 +79,7 @@ def test_two_inputs_of_one_name_are_both_read(out: Path) -> None:
 
 
 @pytest.mark.thorough
-def test_each_stage_alone_and_one_map_of_all_sessions(out: Path) -> None:
+def test_stages_run_alone_and_one_map_covers_all_sessions(out: Path) -> None:
     notes = ("--input", str(out.parent / "notes.txt"))
     for session in ("a", "b"):
         of = ("--session", session, "--topic", f"Topic {session}")
@@ -112,12 +112,12 @@ def test_graphviz_reads_the_map_whatever_the_topic(out: Path) -> None:
         (("notarize", "--session", "never"), 6, "contradictions.json"),
     ],
 )
-def test_what_is_wrong_is_one_line(out: Path, words: tuple[str, ...], code: int, said: str) -> None:
+def test_bad_input_is_a_one_line_error(out: Path, words: tuple[str, ...], code: int, said: str) -> None:
     assert said in run_synth(out, *words, code=code)
     assert not out.exists()
 
 
-def test_the_schema_is_one_that_others_read() -> None:
+def test_record_has_a_json_schema() -> None:
     assert {"session", "decision", "contradictions"} <= set(
         msgspec.json.schema(Decision)["$defs"]["Decision"]["required"]
     )

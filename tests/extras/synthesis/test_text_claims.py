@@ -37,7 +37,7 @@ def test_each_rule_finds_its_kind(first: str, second: str, rule: str) -> None:
         ("Not now.", "Now."),
     ],
 )
-def test_what_is_no_contradiction(first: str, second: str) -> None:
+def test_compatible_statements_are_no_contradiction(first: str, second: str) -> None:
     assert find_contradictions(split_statements({"a": first, "b": second})) == []
 
 
@@ -97,7 +97,7 @@ def test_other_things_and_other_times_do_not_contradict(first: str, second: str)
     assert find_contradictions(split_statements({"notes": f"Ann: {first}\nBo: {second}"})) == []
 
 
-def test_an_open_question_is_nobodys_statement() -> None:
+def test_open_question_has_no_speaker() -> None:
     statements = split_statements({"notes": "Decision: we keep it.\nOpen: who pays?\nAnn: what does it cost?"})
     assert [(s.source, s.text, s.is_open) for s in statements] == [
         ("Decision", "we keep it.", False),

@@ -20,7 +20,7 @@ async def read_figures(db):
     return {k.name: (k.value, k.n) for k in (await load_period_figures(db, 0.0, 1e11, "LIVE")).kpis}
 
 
-async def test_new_findings_of_this_lab_and_attempts_on_production_are_told_once(tmp_path):
+async def test_new_lab_findings_and_production_attempts_alert_once(tmp_path):
     rejected = build_run("r3", 3000.0)
     rejected.rollback = Outcome.COMPLETE
     async with open_database(tmp_path) as db:
@@ -64,7 +64,7 @@ async def test_a_synthesis_counts_by_its_newest_seal(tmp_path):
         assert (await read_figures(db))["contradictions settled"] == (2, "3 found")
 
 
-async def test_a_person_with_two_terminals_is_one(tmp_path, monkeypatch):
+async def test_person_with_two_terminals_counts_once(tmp_path, monkeypatch):
     async with open_database(tmp_path) as db:
         for login in ({"user": "ann", "tty": "pts/1"}, {"user": "root", "sudo": "ann"}, {"user": "bob"}):
             monkeypatch.setattr(audit, "read_login", login.copy)

@@ -26,7 +26,7 @@ class TwoStepAdvisor:
                      proposals=(SuggestedAction("details tikv1"),))  # fmt: skip
 
 
-async def test_the_last_word_counts_with_its_sources_and_what_may_be_typed() -> None:
+async def test_reply_has_the_final_answer_sources_and_commands() -> None:
     asked = TwoStepAdvisor()
     advisor = ChatAdvisor(cast("Session", SimpleNamespace(advisor=lambda remote: cast(Any, asked))))
     said = await advisor.answer_question("ask", "how is it?", fakes.build_view())

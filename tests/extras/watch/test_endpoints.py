@@ -46,14 +46,12 @@ GOOD_HEADERS = {"X-Good": "1"}
     ],
     ids=["good", "unsigned", "nonsense", "large", "compressed"],
 )
-async def test_each_request_has_its_answer(client: Client, headers: dict[str, str], body: bytes, status: int) -> None:
+async def test_each_request_gets_its_status(client: Client, headers: dict[str, str], body: bytes, status: int) -> None:
     answer = await client.post("/hook", data=body, headers=headers)
     assert answer.status == status
 
 
-async def test_a_path_may_have_a_larger_cap_within_what_all_may_take(
-    client: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_path_may_have_a_larger_cap_within_the_total(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     body = b"x" * 2_000_000
     assert (await client.post("/large", data=body, headers=GOOD_HEADERS)).status == 200
     assert (await client.post("/large", data=body * 2, headers=GOOD_HEADERS)).status == 413
@@ -71,17 +69,17 @@ async def test_a_body_of_unknown_length_ends_at_the_cap(client: Client) -> None:
     assert answer.status == 413
 
 
-async def test_a_body_that_does_not_come_is_given_up(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stalled_body_times_out(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(endpoints, "READ_TIMEOUT_S", 0.05)
     answer = await client.post("/hook", data=b"", headers={**GOOD_HEADERS, "Content-Length": "10"})
     assert answer.status == 408
 
 
-async def test_who_asks_without_end_is_told_to_wait(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_request_flood_gets_429(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(endpoints, "MAX_PER_MINUTE", 3)
     statuses = [(await client.post("/hook", data=b"x", headers=GOOD_HEADERS)).status for _ in range(5)]
     assert statuses == [200, 200, 200, 429, 429]
 
 
-async def test_nothing_is_got_there(client: Client) -> None:
+async def test_webhook_rejects_get(client: Client) -> None:
     assert (await client.get("/hook")).status == 405

@@ -96,7 +96,7 @@ def test_every_figure_of_the_console_is_on_the_dashboard_or_in_a_rule(served: se
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
-def test_prometheus_itself_takes_its_files() -> None:
+def test_prometheus_accepts_its_files() -> None:
     done = subprocess.run(
         ["promtool", "check", "config", OBSERVABILITY_FOLDER / "prometheus.yml"], capture_output=True, check=False
     )
@@ -136,14 +136,14 @@ def test_every_image_is_pinned_and_every_file_is_copied() -> None:
     assert copied == there - {"Dockerfile"}
 
 
-def test_prometheus_asks_who_is_there() -> None:
+def test_prometheus_scrapes_every_server() -> None:
     compose = yaml.safe_load((ROOT / "docker-compose.yaml").read_text(encoding="utf-8"))
     targets = {t for job in read_yaml("prometheus.yml")["scrape_configs"] for t in job["static_configs"][0]["targets"]}
     hosts = {t.partition(":")[0] for t in targets} - {"host.docker.internal"}
     assert hosts == {n for n in compose["services"] if re.fullmatch(r"(pd|tikv)\d", n)}
 
 
-def test_nothing_that_acts_is_reached_through_the_proxy() -> None:
+def test_proxy_exposes_no_acting_endpoint() -> None:
     """Each route to the console lists its paths, and all of them ask for a password."""
     http = read_yaml("traefik-routes.yml")["http"]
     ways = [r for r in http["routers"].values() if r["service"] == "console"]
@@ -159,7 +159,7 @@ def test_nothing_that_acts_is_reached_through_the_proxy() -> None:
     assert "acme" in entry["certificatesResolvers"][resolver]
 
 
-def test_the_collector_sends_what_it_reads_to_a_part_that_exists() -> None:
+def test_collector_uses_only_defined_parts() -> None:
     text = re.sub(
         r"^\s*//.*$", "", (OBSERVABILITY_FOLDER / "config.alloy").read_text(encoding="utf-8"), flags=re.MULTILINE
     )

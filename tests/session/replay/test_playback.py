@@ -16,7 +16,7 @@ from console.ui.widgets.bars import build_playback_bar
 RECORD_PATH = Path(__file__).parents[2] / "records" / "steady.jsonl.gz"
 
 
-async def test_what_stops_it_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_playback_error_is_on_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
     record: FlightRecord = read_record(RECORD_PATH)
     session = ReplaySession(record)
     whole = session._pipeline.feed
@@ -49,7 +49,7 @@ async def test_a_record_longer_than_its_frames_is_shown_to_its_end(monkeypatch: 
     assert 15 < session.view().cluster.t <= 20
 
 
-async def test_a_pause_of_years_is_passed_over_and_how_far_it_is_evaluated_is_told() -> None:
+async def test_gap_of_years_is_skipped_and_progress_is_shown() -> None:
     ticks = [Observation(t, "tikv0", "status", {"status": 200}) for t in (1.0, 9e7)]
     session = ReplaySession(FlightRecord(RECORD_PATH, observations=ticks))
     reported = session.view().playback

@@ -20,14 +20,14 @@ def build_answers(true: Platt, n: int = 4000) -> list[EvaluatedAnswer]:
 
 
 @pytest.mark.parametrize("true", [Platt(1.0, 0.0), Platt(0.5, 0.0), Platt(1.7, -1.2)])
-def test_the_line_behind_the_answers_is_found(true: Platt) -> None:
+def test_fit_recovers_slope_and_intercept(true: Platt) -> None:
     found = fit_line(build_answers(true))
     assert found.slope == pytest.approx(true.slope, abs=0.15)
     assert found.intercept == pytest.approx(true.intercept, abs=0.15)
 
 
 @pytest.mark.thorough
-def test_a_correction_that_never_saw_the_answers_helps_only_where_there_is_something_to_correct() -> None:
+def test_held_out_correction_helps_only_miscalibrated_answers() -> None:
     boastful, honest = build_answers(Platt(0.3, -0.5)), build_answers(Platt(1.0, 0.0))
     assert cross_validate(boastful) < calculate_brier(boastful) - 0.01
     assert cross_validate(honest) == pytest.approx(calculate_brier(honest), abs=0.005)
@@ -44,7 +44,7 @@ CLAIMS = st.tuples(st.sampled_from([0.02, 0.5, 0.52, 0.97, 0.98, 0.99]), st.bool
 
 @pytest.mark.thorough
 @given(st.lists(CLAIMS, min_size=1, max_size=60))
-def test_whatever_was_claimed_has_a_fit(claims: list[EvaluatedAnswer]) -> None:
+def test_fit_converges_for_any_confidences(claims: list[EvaluatedAnswer]) -> None:
     """With few different confidences, nearly all right, Newton's plain steps would diverge."""
     line = fit_line(claims)
     assert all(0 <= line(p) <= 1 for p, _ in claims)

@@ -33,19 +33,19 @@ def build_incident(opened: float, fault: str, component: str, p: float, severity
     return FlightIncident(opened, opened - 0.1, None, {"probe": opened}, severity, ((fault, component, p),))
 
 
-def test_at_least_two_fifths_are_controls() -> None:
+def test_at_least_two_fifths_of_the_cases_are_controls() -> None:
     for quick in (False, True):
         cases = build_suite(ALL_SCENARIOS.values(), [1, 2, 3], quick=quick)
         assert sum(c.control for c in cases) >= 0.4 * len(cases)
         assert len({(c.name, c.seed, c.severity, c.load) for c in cases}) == len(cases)
 
 
-def test_what_is_not_checkable_is_never_flown() -> None:
+def test_uncheckable_scenarios_are_never_run() -> None:
     barred = {s.id for s in ALL_SCENARIOS.values() if s.not_checkable}
     assert not barred & {c.name for c in build_suite(ALL_SCENARIOS.values(), [1])}
 
 
-def test_right_wrong_missed_and_too_early() -> None:
+def test_score_distinguishes_right_wrong_missed_and_early() -> None:
     right = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.9)), "data-plane")
     assert (right.right, right.detected, right.false_alarms) == (True, 0.2, 0)
     elsewhere = score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv2", 0.9)), "data-plane")
@@ -64,7 +64,7 @@ def test_a_planned_operation_may_be_noted_and_not_alarmed() -> None:
     assert score_flight(build_flight(case, alarmed, target="pd0"), "data-plane").false_alarms == 1
 
 
-def test_what_was_missed_is_infinite_and_the_sums_are_right() -> None:
+def test_missed_fault_has_infinite_detection_time_and_sums_are_right() -> None:
     rows = [
         score_flight(build_flight(CRASH_CASE, build_incident(0.2, "kill", "tikv1", 0.8)), "data-plane"),
         score_flight(build_flight(CRASH_CASE), "data-plane"),
@@ -88,16 +88,16 @@ def test_a_share_lies_in_its_interval(good: int, more: int) -> None:
 
 
 @given(st.integers(0, 60))
-def test_bounds_on_rare_events(n: int) -> None:
+def test_poisson_bound_lies_above_the_count(n: int) -> None:
     assert n < calculate_poisson_bound(n) < n + 4 + 4 * n**0.5
 
 
-def test_three_for_none() -> None:
+def test_poisson_bound_of_zero_events_is_three() -> None:
     assert calculate_poisson_bound(0) == pytest.approx(3.0, abs=0.01)
 
 
 @pytest.mark.thorough
-def test_a_flight_is_pure() -> None:
+def test_flight_is_deterministic() -> None:
     one, two = run_flight(CRASH_CASE), run_flight(CRASH_CASE)
     assert (one.views, one.baselines, one.target) == (two.views, two.baselines, two.target)
 
@@ -111,7 +111,7 @@ def test_another_name_for_the_same_seed_changes_no_physics() -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("act", "fault"), [("cut", "partition"), ("pause", "pause")])
-def test_the_own_address_tells_a_cut_from_a_freeze(act: str, fault: str) -> None:
+def test_direct_probe_distinguishes_a_partition_from_a_pause(act: str, fault: str) -> None:
     """Both accept connections at the published port and never answer (docs/facts/diagnosis.md 3.2)."""
     reported = run_flight(EvalCase(act, act, "store", "full", "target", 6, 12.0, component="target", faults=(fault,)))
     assert score_flight(reported, "data-plane").right
@@ -125,7 +125,7 @@ def test_a_flight_that_raises_is_named() -> None:
 
 
 @pytest.mark.longest
-def test_result_page_and_floors() -> None:
+def test_result_page_is_written_and_floors_are_checked() -> None:
     cases = [CRASH_CASE, build_case(ALL_SCENARIOS["store-paused"], "full", "full", 12), build_control(1, 1)]
     result = harness.build_result(harness.run_flights(cases, processes=1), seeds=[1])
     json.dumps(result)
@@ -155,7 +155,7 @@ def test_the_command_writes_both_forms(tmp_path: Path, capsys: pytest.CaptureFix
         (["--record", "/nowhere.jsonl"], "/nowhere.jsonl"),
     ],
 )
-def test_a_bad_argument_is_one_line(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_argument_is_a_one_line_error(arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["eval", *arguments]) == 2
     shown = capsys.readouterr().err
     assert said in shown

@@ -21,7 +21,7 @@ def fly_fault(fault: FaultWord, target: str = "store", lasts_s: float = 40.0) ->
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultWord.CORRUPT, FaultWord.REORDER, FaultWord.STORE_LIMIT])
-def test_it_is_named_by_its_word(fault: FaultWord) -> None:
+def test_look_alike_is_diagnosed_by_its_word(fault: FaultWord) -> None:
     flight = fly_fault(fault)
     for mode in MODES:
         scored = score_flight(flight, mode)
@@ -31,20 +31,20 @@ def test_it_is_named_by_its_word(fault: FaultWord) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("fault", [FaultWord.DUPLICATE, FaultWord.CPU_STRESS])
-def test_what_shows_nothing_raises_nothing(fault: FaultWord) -> None:
+def test_invisible_fault_raises_no_incident(fault: FaultWord) -> None:
     flight = fly_fault(fault)
     assert all(view.incidents == () for view in flight.views.values())
     assert not any(score_flight(flight, mode).faulty for mode in MODES)
 
 
 @pytest.mark.thorough
-def test_a_rolling_restart_is_a_planned_operation_to_all_who_look() -> None:
+def test_rolling_restart_is_a_planned_operation_in_every_mode() -> None:
     flight = fly_fault(FaultWord.ROLLING_RESTART, "all-stores", 90.0)
     assert all(score_flight(flight, mode).right for mode in MODES)
 
 
 @pytest.mark.thorough
-def test_a_store_limit_set_back_is_over() -> None:
+def test_restored_store_limit_ends_the_incident() -> None:
     (seen,) = fly_fault(FaultWord.STORE_LIMIT, lasts_s=20.0).views["data-plane"].incidents
     assert seen.ended is not None
     assert seen.ended < 30.0

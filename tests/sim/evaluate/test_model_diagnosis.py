@@ -20,7 +20,9 @@ from console.sim.server import SimServer
 API_KEY_VARIABLES = ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN")
 
 
-def test_without_a_key_nothing_is_flown(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_evaluation_does_not_start_without_a_key(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     for name in API_KEY_VARIABLES:
         monkeypatch.delenv(name, raising=False)
     assert run(["eval", "--quick", "--diagnostician", "anthropic"]) == 5
@@ -59,7 +61,7 @@ async def test_a_model_that_cannot_be_reached_counts_as_unknown(monkeypatch: pyt
 
 
 @pytest.mark.thorough
-def test_the_json_has_what_the_model_took(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_has_the_model_usage(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     async def diagnose(*_: Any) -> tuple[list[Any], model_diagnosis.ModelUsage]:
         return [], model_diagnosis.ModelUsage(requests=3, failures=1, tokens_in=900, tokens_out=70)
 

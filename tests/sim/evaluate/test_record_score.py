@@ -43,7 +43,7 @@ def score_incidents(
     return float(summarize_records([score_record("one", 60.0, RecordExpectation((must,), may), incidents)])["score"])
 
 
-def test_points_are_won_for_the_place_and_for_the_kind() -> None:
+def test_points_are_won_for_component_and_kind() -> None:
     assert score_incidents(build_incident("kill", "tikv1")) == 1.0
     assert score_incidents(build_incident("stop", "tikv1", then=("kill",))) == 0.8
     assert score_incidents(build_incident("stop", "tikv1")) == 0.4
@@ -51,7 +51,7 @@ def test_points_are_won_for_the_place_and_for_the_kind() -> None:
     assert score_incidents() == 0.0
 
 
-def test_a_false_incident_costs_by_what_it_claims() -> None:
+def test_false_incident_costs_by_its_confidence() -> None:
     right = build_incident("kill", "tikv1")
     assert score_incidents(right, build_incident("pause", "pd0", 50.0)) == 0.0
     assert score_incidents(right, build_incident("pause", "pd0", 50.0, confidence=0.5)) == 0.5
@@ -61,7 +61,7 @@ def test_a_false_incident_costs_by_what_it_claims() -> None:
     )
 
 
-def test_a_record_in_which_nothing_happened_is_right_when_nothing_is_said() -> None:
+def test_steady_record_scores_right_without_incidents() -> None:
     assert summarize_records([score_record("steady", 60.0, RecordExpectation(), [])])["score"] == 1.0
     assert (
         summarize_records([score_record("steady", 60.0, RecordExpectation(), [build_incident("kill", "tikv1")])])[
@@ -141,7 +141,7 @@ LONG_RECORDS = [name for name in RECORD_NAMES if name.startswith("live_session")
 
 @pytest.mark.thorough
 @parametrize_first_quick("name", RECORD_NAMES, longest=LONG_RECORDS)
-def test_a_record_is_read_right(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_record_is_diagnosed_correctly(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """No fault that clients or sources felt is missed, none is made up, and none is left out without a reason."""
     run(["eval", "--records", str(RECORDS / f"{name}.jsonl.gz"), "--json"])
     reported = json.loads(capsys.readouterr().out)

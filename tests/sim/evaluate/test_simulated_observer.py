@@ -68,7 +68,7 @@ def test_the_recorder_writes_fewer_kinds_no_round_trips_and_nothing_twice() -> N
 
 
 @pytest.mark.thorough
-def test_looking_does_not_change_the_world() -> None:
+def test_observing_does_not_change_the_world() -> None:
     world, _, _ = observe_world(30, seed=5)
     alone = World(ClusterSpec(seed=5))
     alone.advance(20)
@@ -100,7 +100,7 @@ def test_each_death_shows_as_a_socket_would_show_it() -> None:
     assert closed == {"tikv0", "tikv2"}
 
 
-def test_an_observer_that_stands_still_takes_in_everything_late() -> None:
+def test_stalled_observer_receives_everything_late() -> None:
     world, observer, seen = observe_world(5)
     observer.stalls.add_stall(observer.t, 3.0)
     began = observer.t
@@ -111,7 +111,7 @@ def test_an_observer_that_stands_still_takes_in_everything_late() -> None:
     assert max(lags) > 2000
 
 
-def test_the_data_plane_keeps_only_what_it_may() -> None:
+def test_data_plane_keeps_only_allowed_observations() -> None:
     _, _, seen = observe_world(6)
     kept = [k for o in seen if (k := reduce_to_data_plane(o)) is not None and k.src == "docker"]
     assert kept

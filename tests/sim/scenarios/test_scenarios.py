@@ -18,12 +18,12 @@ ALL_SCENARIOS = load_scenarios()
 EXAMPLE_TEXT = (SCENARIO_FOLDER / "01-store-crash.toml").read_text(encoding="utf-8")
 
 
-def test_they_are_numbered_throughout() -> None:
+def test_scenarios_are_numbered_without_gaps() -> None:
     assert [s.number for s in ALL_SCENARIOS.values()] == list(range(1, 41))
 
 
 @pytest.mark.parametrize("scenario", ALL_SCENARIOS.values(), ids=lambda s: s.id)
-def test_a_scenario_says_all_it_must(scenario: Scenario) -> None:
+def test_scenario_has_all_required_fields(scenario: Scenario) -> None:
     assert set(scenario.signature) == set(VANTAGE_NAMES)
     assert scenario.look_alikes
     assert scenario.action
@@ -34,7 +34,7 @@ def test_a_scenario_says_all_it_must(scenario: Scenario) -> None:
         assert scenario.kinds, "what can be injected live has a kind"
 
 
-def test_what_cannot_be_checked_says_why() -> None:
+def test_uncheckable_scenario_gives_its_reason() -> None:
     barred = [s for s in ALL_SCENARIOS.values() if s.not_checkable]
     assert 0 < len(barred) < 9
     assert all(len(s.not_checkable) > 20 for s in barred)
@@ -72,7 +72,7 @@ def test_a_mistake_is_one_line_that_names_it(tmp_path: Path, before: str, after:
     assert "\n" not in message
 
 
-def test_two_files_of_one_id_and_strangers_among_look_alikes(tmp_path: Path) -> None:
+def test_duplicate_ids_and_unknown_look_alikes_are_refused(tmp_path: Path) -> None:
     (tmp_path / "a.toml").write_text(EXAMPLE_TEXT, encoding="utf-8")
     with pytest.raises(ScenarioError, match="look_alikes names"):
         load_scenarios(tmp_path)

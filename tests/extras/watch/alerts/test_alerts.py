@@ -40,7 +40,7 @@ def build_alert(
     return Alert(key, phase, severity, "kill", "tikv1", "kill of tikv1", "text", time.time() if at is None else at)
 
 
-def test_an_incident_is_told_once_and_its_change_and_its_end() -> None:
+def test_incident_alerts_once_for_its_start_change_and_end() -> None:
     alerts = IncidentAlerts("lab")
     steps = [
         (build_diagnosed_incident(), 10.5, ["began"]),
@@ -64,7 +64,7 @@ def test_an_incident_is_told_once_and_its_change_and_its_end() -> None:
     ],
     ids=["flicker", "informative", "not yet", "over before anybody was told"],
 )
-def test_what_is_no_news_wakes_nobody(j: DiagnosedIncident, now: float) -> None:
+def test_minor_incident_sends_no_alert(j: DiagnosedIncident, now: float) -> None:
     assert IncidentAlerts("lab").list_due_alerts([j], now, 0.0) == []
 
 
@@ -94,7 +94,7 @@ def test_an_alert_offers_the_action_only_while_the_cause_lasts(is_over: bool) ->
     assert ("Do: start it" in alert.text) is not is_over
 
 
-def test_who_reads_it_is_told_that_a_fault_is_injected() -> None:
+def test_alert_names_the_injected_faults() -> None:
     (reported,) = IncidentAlerts("lab").list_due_alerts([build_diagnosed_incident()], 11.0, 0.0, ["kill on tikv1"])
     assert "Currently injected faults: kill on tikv1." in reported.text
 
@@ -104,7 +104,7 @@ def test_an_alert_names_its_cluster() -> None:
     assert alert.title.startswith("tikvlab: kill of tikv1")
 
 
-def test_a_watch_that_begins_again_goes_on_with_what_was_told(tmp_path: Path) -> None:
+def test_restarted_watch_continues_its_sent_alerts(tmp_path: Path) -> None:
     """After a kill between beginning and end, the person on call gets one incident, and it is closed."""
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
@@ -116,7 +116,7 @@ def test_a_watch_that_begins_again_goes_on_with_what_was_told(tmp_path: Path) ->
     assert (over.key, over.phase) == (first.key, Phase.OVER)
 
 
-def test_the_same_error_anew_is_another_incident(tmp_path: Path) -> None:
+def test_recurring_error_is_another_incident(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
@@ -127,7 +127,7 @@ def test_the_same_error_anew_is_another_incident(tmp_path: Path) -> None:
     assert (anew.phase, anew.key == first.key) == (Phase.BEGAN, False)
 
 
-def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_path: Path) -> None:
+def test_end_during_downtime_is_sent_once_the_cluster_is_seen(tmp_path: Path) -> None:
     (tmp_path / "outbox").mkdir()
     (first,) = IncidentAlerts("one", AlertRegister(tmp_path, "lab")).list_due_alerts(
         [build_diagnosed_incident()], 11.0, time.time()
@@ -140,7 +140,7 @@ def test_what_ended_while_nobody_watched_is_told_once_the_cluster_is_seen(tmp_pa
     assert second.list_due_alerts([], 200.0, time.time()) == []
 
 
-def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
+def test_lasting_recurrence_alerts_again_and_flapping_does_not() -> None:
     alerts = IncidentAlerts("lab")
     reported = [a.phase.value for a in alerts.list_due_alerts([build_diagnosed_incident()], 11.0, 0.0)]
     for now in range(20, 60, 4):  # the incident ends and returns at every other look
@@ -153,7 +153,7 @@ def test_what_is_back_for_good_is_told_again_and_what_flaps_is_not() -> None:
 
 
 @pytest.mark.thorough
-async def test_a_day_of_error_is_few_messages(tmp_path: Path) -> None:
+async def test_day_of_incidents_sends_few_messages(tmp_path: Path) -> None:
     """Sixty incidents a day, two thirds of them flickers or informative, each looked at every ten seconds."""
     register = AlertRegister()
     alerts, arrived = IncidentAlerts("lab", register), list[Alert]()
@@ -184,11 +184,11 @@ async def test_a_day_of_error_is_few_messages(tmp_path: Path) -> None:
         (AlertRoute("a", "x", sources=["github"]), 12, False),
     ],
 )
-def test_each_route_takes_its_own(route: AlertRoute, hour: int, wanted: bool) -> None:
+def test_route_takes_only_matching_alerts(route: AlertRoute, hour: int, wanted: bool) -> None:
     assert should_send(route, build_alert(), datetime(2026, 1, 1, hour, tzinfo=UTC)) is wanted
 
 
-def test_quiet_hours_keep_back_what_can_wait() -> None:
+def test_quiet_hours_suppress_non_urgent_alerts() -> None:
     route = AlertRoute("a", "x", severity="warning", quiet="22:00-07:00")
     reported = [
         should_send(route, build_alert(severity="warning"), datetime(2026, 1, 1, h, tzinfo=UTC)) for h in (21, 22, 3, 7)
@@ -196,7 +196,7 @@ def test_quiet_hours_keep_back_what_can_wait() -> None:
     assert reported == [True, False, False, True]
 
 
-def test_a_secret_address_stands_elsewhere(tmp_path: Path) -> None:
+def test_route_address_resolves_a_secret_reference(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("pagerduty:abc\n")
     assert resolve_address(AlertRoute("a", f"secret:{tmp_path}/key")) == "pagerduty:abc"
     assert resolve_address(AlertRoute("a", "env:PAGER"), {"PAGER": "json://x"}) == "json://x"
@@ -205,7 +205,7 @@ def test_a_secret_address_stands_elsewhere(tmp_path: Path) -> None:
             resolve_address(AlertRoute("a", to), {})
 
 
-async def test_what_did_not_arrive_arrives_later_even_from_another_process(
+async def test_undelivered_alert_is_retried_even_by_another_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No alert is lost between detection and delivery."""
@@ -227,7 +227,7 @@ async def test_what_did_not_arrive_arrives_later_even_from_another_process(
     assert second.state == {"ops": ""}
 
 
-async def test_two_watches_of_one_folder_bring_nothing_twice(tmp_path: Path) -> None:
+async def test_two_watches_of_one_folder_send_no_duplicate(tmp_path: Path) -> None:
     outbox, sent = Outbox(tmp_path), list[Alert]()
     router = AlertRouter([AlertRoute("ops", "x")], outbox, lambda _, a: sent.append(a))
     router.queue_alert(build_alert())
@@ -258,7 +258,7 @@ async def test_a_route_that_hangs_holds_up_no_other(tmp_path: Path) -> None:
     work.cancel()
 
 
-async def test_a_disk_that_takes_nothing_loses_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unwritable_disk_loses_no_alert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     sent = list[Alert]()
     router = AlertRouter([AlertRoute("ops", "x")], Outbox(tmp_path), lambda _, a: sent.append(a))
 
@@ -272,7 +272,7 @@ async def test_a_disk_that_takes_nothing_loses_none(tmp_path: Path, monkeypatch:
     assert [a.key for a in sent] == ["s/i1"]
 
 
-async def test_a_flood_is_held_back_and_said_and_every_end_is_told(tmp_path: Path) -> None:
+async def test_flood_is_throttled_and_reported_and_every_end_is_sent(tmp_path: Path) -> None:
     sent: list[Alert] = []
     router = AlertRouter([AlertRoute("ops", "x", per_hour=2)], Outbox(tmp_path), lambda _, a: sent.append(a))
     for n in range(5):
@@ -287,7 +287,7 @@ async def test_a_flood_is_held_back_and_said_and_every_end_is_told(tmp_path: Pat
     assert "3 earlier alerts were not sent" in sent[2].text
 
 
-async def test_old_news_is_none(tmp_path: Path) -> None:
+async def test_expired_alert_is_dropped(tmp_path: Path) -> None:
     outbox = Outbox(tmp_path)
     outbox.add_alert("ops", replace(build_alert(), at=time.time() - 7 * 3600))
     (tmp_path / "outbox" / "0-damaged.json").write_text("{")
@@ -296,7 +296,7 @@ async def test_old_news_is_none(tmp_path: Path) -> None:
     assert not list((tmp_path / "outbox").glob("*.json"))
 
 
-async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_undelivered_critical_alert_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route_queue, "MIN_PAUSE_S", 0.0)
     refusing = {"a", "b"}
 
@@ -330,7 +330,7 @@ async def test_a_critical_alert_that_reaches_nobody_is_known(tmp_path: Path, mon
     ],
     ids=["none", "another component", "too many", "later, if nobody acknowledges it"],
 )
-def test_a_critical_alert_that_no_route_takes_is_known(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
+def test_unrouted_critical_alert_is_tracked(routes: list[AlertRoute], reason: str, tmp_path: Path) -> None:
     router = AlertRouter(routes, Outbox(tmp_path), lambda *_: None)
     router.queue_alert(build_alert())
     assert [a.reason for a in router.tracker.list_unsent()] == ([reason] if reason else [])

@@ -53,20 +53,20 @@ def test_pagerduty_gets_one_incident_with_its_end() -> None:
     ],
     ids=["429", "500", "400", "closes", "hangs"],
 )
-def test_a_side_that_misbehaves_is_said_with_what_to_do(answer: LocalResponse, wait_s: float, final: bool) -> None:
+def test_receiver_error_gives_wait_time_and_finality(answer: LocalResponse, wait_s: float, final: bool) -> None:
     with serve_http(LocalHttp(answer)) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(f"pagerduty:KEY@{url}", build_alert())
     assert (raised.value.wait_s, raised.value.final) == (wait_s, final)
 
 
-def test_how_long_to_wait_may_be_a_date() -> None:
+def test_retry_after_may_be_a_date() -> None:
     date = format_datetime(datetime.now(UTC) + timedelta(seconds=90), usegmt=True)
     assert 60 < parse_retry_after(date) <= 90
     assert [parse_retry_after(t) for t in ("", "soon", "nan", "-5", "1e99", "9" * 400)] == [0, 0, 0, 0, 21600, 21600]
 
 
 @pytest.mark.thorough
-def test_everybody_else_is_reached_by_apprise() -> None:
+def test_other_services_are_reached_by_apprise() -> None:
     behaviour = LocalHttp()
     with serve_http(behaviour) as url:
         deliver_alert(url.replace("http://", "json://"), build_alert())
@@ -76,7 +76,7 @@ def test_everybody_else_is_reached_by_apprise() -> None:
 
 
 @pytest.mark.parametrize("status", [429, 500, CLOSE, HANG])
-def test_a_chat_that_does_not_take_it_is_tried_again(status: int) -> None:
+def test_rejected_chat_message_is_retried(status: int) -> None:
     with serve_http(LocalHttp(baseline=LocalResponse(status))) as url, pytest.raises(DeliveryError) as raised:
         deliver_alert(url.replace("http://", "json://") + "?rto=0.3&cto=0.3", build_alert())
     assert not raised.value.final
@@ -188,7 +188,7 @@ def serve_mail(office: PostOffice) -> Iterator[str]:
             server.shutdown()
 
 
-def test_a_letter_by_mail() -> None:
+def test_alert_is_delivered_by_mail() -> None:
     office = PostOffice()
     with serve_mail(office) as address:
         deliver_alert(address, build_alert())
@@ -196,7 +196,7 @@ def test_a_letter_by_mail() -> None:
 
 
 @pytest.mark.parametrize("fault", ["451 try later", "554 no", "close", "hang"])
-def test_a_post_office_that_misbehaves(fault: str) -> None:
+def test_mail_server_error_is_retryable(fault: str) -> None:
     with serve_mail(PostOffice(fault)) as address, pytest.raises(DeliveryError) as raised:
         deliver_alert(address, build_alert())
     assert not raised.value.final

@@ -61,7 +61,7 @@ class Duty:
         return self.reported
 
 
-async def test_who_comes_next_is_told_when_nobody_has_acknowledged(db: Database, tmp_path: Path) -> None:
+async def test_unacknowledged_alert_escalates(db: Database, tmp_path: Path) -> None:
     name, duty = await open_ticket(db), Duty(db, tmp_path)
     assert await duty.escalate_at(9) == []
     assert await duty.escalate_at(11) == [("to-lead", "began", f"{name} not acknowledged for 10 min: kill of tikv1")]
@@ -81,7 +81,7 @@ async def test_who_comes_next_is_told_when_nobody_has_acknowledged(db: Database,
     assert await again.escalate_at(33) == []
 
 
-async def test_what_somebody_is_at_goes_no_further(db: Database, tmp_path: Path) -> None:
+async def test_acknowledged_alert_does_not_escalate(db: Database, tmp_path: Path) -> None:
     name, duty = await open_ticket(db), Duty(db, tmp_path)
     await tickets.apply_act(db, "ann", name, TicketAct.ACK, "")
     assert await duty.escalate_at(60) == []

@@ -75,7 +75,7 @@ async def test_operators_are_roles_or_people_of_the_settings(roles: tuple[str, .
 
 
 @pytest.mark.parametrize("body", [b"", b"[]", b'{"type": 9}', b'{"type": 2, "guild_id": "222"}', b"[" * 5000])
-async def test_what_is_signed_and_makes_no_sense(body: bytes) -> None:
+async def test_signed_malformed_request_is_refused(body: bytes) -> None:
     from .bench import SIGNING_KEY
 
     at = str(int(time.time()))
@@ -84,7 +84,7 @@ async def test_what_is_signed_and_makes_no_sense(body: bytes) -> None:
         await build_discord().handle_request(headers, body)
 
 
-async def test_what_takes_longer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """The answer arrives even if the API is busy."""
     bench, go_on = Bench(), asyncio.Event()
     search = bench.session.search

@@ -24,7 +24,7 @@ def build_slack(
 
 
 @pytest.mark.parametrize(("command", "text"), [("/status", ""), ("/chaos", "status"), ("/chaos", "")])
-async def test_a_command_of_its_own_or_the_first_word(command: str, text: str) -> None:
+async def test_command_is_the_slash_name_or_the_first_word(command: str, text: str) -> None:
     body = (await build_slack().handle_request(*sign_slack_request(command=command, text=text))).body
     assert body["response_type"] == "ephemeral"
     assert "PD leader" in body["text"]
@@ -45,7 +45,7 @@ async def test_forged_old_and_replayed_requests_are_refused() -> None:
         await there.handle_request(headers, body)
 
 
-async def test_nothing_is_signed_by_an_empty_secret() -> None:
+async def test_empty_secret_verifies_no_request() -> None:
     with pytest.raises(ForbiddenError):
         await Slack(SLACK_SETTINGS, "", Bench().commands, LateAnswers()).handle_request(
             *sign_slack_request(secret="", command="/status")
@@ -60,7 +60,7 @@ async def test_operators_are_people_of_the_settings(person: str, may: bool) -> N
     assert bench.done == [("revert", f"slack:{person}", may)]
 
 
-async def test_nothing_in_an_answer_calls_or_formats() -> None:
+async def test_answer_has_no_mentions_or_formatting() -> None:
     body = (await build_slack().handle_request(*sign_slack_request(command="/<!channel>", text="`*x*`"))).body
     assert "<!channel>" not in body["text"]
 

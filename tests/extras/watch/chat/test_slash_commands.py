@@ -44,7 +44,7 @@ async def test_no_command_injects(name: str) -> None:
     assert not bench.session.list_calls("run_experiment")
 
 
-async def test_status_says_how_it_stands() -> None:
+async def test_status_gives_level_and_pd_leader() -> None:
     bench = Bench()
     bench.session.set(fakes.build_view(project=HOSTILE_TEXT))
     said = await bench.commands.run_command(build_request("status"))
@@ -74,13 +74,13 @@ async def test_capacity_says_what_one_store_less_would_mean() -> None:
     assert "would need 30% of the others' space" in said
 
 
-async def test_docs_say_what_the_system_is_made_of() -> None:
+async def test_docs_list_the_components() -> None:
     said = await Bench().commands.run_command(build_request("docs"))
     assert "PD members" in said
     assert "tikv1, store" in said
 
 
-async def test_who_is_no_operator_reverts_nothing_and_it_is_written_down() -> None:
+async def test_non_operator_cannot_revert_and_is_audited() -> None:
     bench = Bench()
     commands = bench.commands
     assert "operators" in await commands.run_command(build_request("revert"))
@@ -93,7 +93,7 @@ def extract_code(said: str) -> str:
     return said.rpartition("revert ")[2].strip()
 
 
-async def test_a_revert_is_confirmed_by_who_asked_for_it() -> None:
+async def test_revert_is_confirmed_by_its_requester() -> None:
     bench = Bench()
     commands = bench.commands
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
@@ -113,7 +113,7 @@ async def test_a_revert_is_confirmed_by_who_asked_for_it() -> None:
     assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
 
 
-async def test_an_old_code_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_expired_code_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     commands = Bench().commands
     code = extract_code(await commands.run_command(build_request("revert", operator=True)))
     now = time.monotonic()
@@ -121,7 +121,7 @@ async def test_an_old_code_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "wrong or older than a minute" in await commands.run_command(build_request("revert", code, operator=True))
 
 
-async def test_one_person_asks_so_often_and_no_oftener() -> None:
+async def test_commands_are_rate_limited_by_person() -> None:
     commands = Bench().commands
     said = [await commands.run_command(build_request("invite")) for _ in range(command_module.MAX_PER_MINUTE + 1)]
     assert "wait a little" in said[-1]
@@ -141,14 +141,14 @@ class Wise:
         return f"{topic}: {question}\x1b[31m"
 
 
-async def test_an_advisor_answers_where_there_is_one() -> None:
+async def test_advisor_answers_if_available() -> None:
     context = replace(Bench().commands.context, advisor=Wise())
     commands = SlashCommands(context)
     assert await commands.run_command(build_request("ask", "why?")) == "ask: why?"
     assert await commands.run_command(build_request("review", "today")) == "review: today"
 
 
-async def test_help_is_the_list() -> None:
+async def test_help_lists_all_commands() -> None:
     bench = Bench()
     answer = await bench.commands.run_command(build_request("help"))
     assert [line.split()[0] for line in answer.splitlines()] == list(bench.commands.all)

@@ -99,7 +99,7 @@ def test_other_files_are_left_alone() -> None:
         ("opened", {"number": "many"}, False),
     ],
 )
-def test_which_deliveries_are_reviewed(action: str, more: dict[str, Any], found: bool) -> None:
+def test_only_relevant_deliveries_are_reviewed(action: str, more: dict[str, Any], found: bool) -> None:
     pull = {"number": 7, "head": {"sha": "c0ffee"}, **more}
     assert find_pull_request({"action": action, "pull_request": pull}) == (PULL if found else None)
 

@@ -48,7 +48,7 @@ async def test_a_ticket_has_one_issue(db: Database, monkeypatch: pytest.MonkeyPa
     assert [e.text for e in await tickets.list_entries(db, "T1") if e.what == "issue"] == [ISSUE_URL]
 
 
-async def test_what_stands_in_the_way_is_said(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_issue_failure_is_reported(db: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(SettingsError, match="not configured"):
         await open_ticket_issue(db, GitHubSettings(), "T1")
     with pytest.raises(MissingSecretError, match="GITHUB_TOKEN"):

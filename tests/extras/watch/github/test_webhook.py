@@ -52,7 +52,7 @@ WORKFLOW_EVENT = {
         (WORKFLOW_EVENT, "workflow_run", "workflow ci failed on main: Two gRPC threads"),
     ],
 )
-def test_each_kind_is_one_line(body: dict[str, Any], kind: str, text: str) -> None:
+def test_each_event_kind_becomes_one_line(body: dict[str, Any], kind: str, text: str) -> None:
     event = parse_event(body, NOW)
     assert event is not None
     assert (event.kind, event.text, event.who, event.repository) == (kind, text, "ann", "ann/shop")
@@ -70,7 +70,7 @@ def test_each_kind_is_one_line(body: dict[str, Any], kind: str, text: str) -> No
         {**PUSH_EVENT, "repository": None},
     ],
 )
-def test_the_rest_is_none(body: dict[str, Any]) -> None:
+def test_other_events_are_ignored(body: dict[str, Any]) -> None:
     assert parse_event(body, NOW) is None
 
 
@@ -112,7 +112,7 @@ async def test_a_very_large_push_is_an_event_too() -> None:
     assert event.text.startswith("10,500 commits")
 
 
-async def test_what_is_signed_is_kept_once() -> None:
+async def test_signed_delivery_is_stored_once() -> None:
     kept = KeptEvents()
     hook = Webhook(WEBHOOK_SECRET, "Ann/Shop", kept.keep)
     headers, raw = sign_delivery(PUSH_EVENT)
