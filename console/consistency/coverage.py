@@ -20,8 +20,10 @@ class FaultCoverage:
         Args:
             earlier: The journal's newest injections when the check begins.
         """
-        self._seen = {each.id for each in earlier if each.state not in _IN_FORCE}
-        self._waiting: list[list[Injection]] = []  # faults that have met nothing so far, each with all its targets
+        self._seen_ids = {each.id for each in earlier if each.state not in _IN_FORCE}
+        self._unmatched_faults: list[
+            list[Injection]
+        ] = []  # faults that have met nothing so far, each with all its targets
         self._served_before: Collection[str] = ()
         self.unmet: list[str] = []  # faults that have ended so, such as `kill on tikv0`
 
@@ -33,25 +35,25 @@ class FaultCoverage:
         """
         begun = defaultdict[str, list[Injection]](list)
         for each in injections:
-            if each.id not in self._seen and each.component in stores:
+            if each.id not in self._seen_ids and each.component in stores:
                 begun[each.kind].append(each)
-            self._seen.add(each.id)
+            self._seen_ids.add(each.id)
         # A fault is seen up to one look late, and its target may have served nothing since.
         recent = {*served, *self._served_before}
         self._served_before = served
-        faults = [*self._waiting, *(fault for fault in begun.values() if not _is_met(fault, recent))]
+        faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_met(fault, recent))]
         in_force = {each.id for each in injections if each.state in _IN_FORCE}
-        self._waiting = []
+        self._unmatched_faults = []
         for fault in faults:
             if not any(each.id in in_force for each in fault):
                 self.unmet.append(_describe_fault(fault))
             elif not _is_met(fault, served):
-                self._waiting.append(fault)
+                self._unmatched_faults.append(fault)
 
     def finish(self) -> None:
         """Note that no more operations will come."""
-        self.unmet += map(_describe_fault, self._waiting)
-        self._waiting = []
+        self.unmet += map(_describe_fault, self._unmatched_faults)
+        self._unmatched_faults = []
 
     def describe_unmet(self) -> str | None:
         """Return why the check has not tested every fault."""

@@ -112,8 +112,8 @@ class History:
         self._times = array("d")  # the time of each event
         self._origin_ns: float | None = None
         self._item_count = 0
-        self._open: dict[int | str, tuple[int, _Event]] = {}
-        self._shared: dict[int | str | None, Any] = {}  # one object for all uses of a name
+        self._open_invocations: dict[int | str, tuple[int, _Event]] = {}
+        self._interned_names: dict[int | str | None, Any] = {}  # one object for all uses of a name
         self._has_keyed_read = False
         self._may_have_keys = False  # every value is a pair, and nothing tells whether it is [key, value]
         self._has_late_value = False  # the value of some write is only in its completion
@@ -238,7 +238,7 @@ class History:
             except ValueError as error:
                 number = f", event {len(self._lines)}" if self._lines[-2:-1] == self._lines[-1:] else ""
                 raise HistoryError(f"line {line}{number}: {clean_line(error, 200)}") from error
-        for began, invocation in self._open.values():
+        for began, invocation in self._open_invocations.values():
             self._add_operation(began, invocation, began, invocation, OperationOutcome.UNKNOWN)
 
     def _add_event(self, line: int, data: Any) -> None:
@@ -260,20 +260,20 @@ class History:
         event.f = _FUNCTION_BY_WORD[event.f]
         event.value = self._freeze(event.value)
         if event.type in ("invoke", ":invoke"):
-            if event.process in self._open:
-                earlier_place = self.name_place(self._open[event.process][0])
+            if event.process in self._open_invocations:
+                earlier_place = self.name_place(self._open_invocations[event.process][0])
                 raise ValueError(
                     f"process {event.process} begins an operation, but that of {earlier_place} has not ended"
                 )
             if event.f == "cas" and not is_pair(event.value):
                 raise ValueError("the value of a cas is [expected, new]")
-            self._open[event.process] = number, event
+            self._open_invocations[event.process] = number, event
         elif event.type not in _OUTCOME_BY_WORD:
             raise ValueError(f"type is {event.type[:40]!r}; it must be invoke, ok, fail or info")
-        elif event.process not in self._open or self._open[event.process][1].f != event.f:
+        elif event.process not in self._open_invocations or self._open_invocations[event.process][1].f != event.f:
             raise ValueError(f"process {event.process} ends a {event.f} that it has not invoked")
         else:
-            self._add_operation(*self._open.pop(event.process), number, event, _OUTCOME_BY_WORD[event.type])
+            self._add_operation(*self._open_invocations.pop(event.process), number, event, _OUTCOME_BY_WORD[event.type])
 
     def _add_time(self, time_ns: float) -> None:
         if not abs(time_ns) < 2**64:
@@ -288,7 +288,7 @@ class History:
         function = invocation.f
         value = invocation.value
         found_values = ()
-        share = self._shared.setdefault
+        share = self._interned_names.setdefault
         if self._mismatch is None and (reason := describe_event_mismatch(function, value, completion.value, outcome)):
             self._mismatch = Mismatch(began, reason)
         if function == "read":

@@ -41,10 +41,10 @@ class KeySpace:
         self._lab = lab
         self._db = db
         self.cluster = ClusterIdentity(lab.pd, config.cluster_id)
-        self._raw = raw or self.create_raw_client()
-        self._raw.bind(self.cluster)
+        self._raw_client = raw or self.create_raw_client()
+        self._raw_client.bind(self.cluster)
         self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster) if config.through_sql else None
-        self.client = self.sql or self._raw
+        self.client = self.sql or self._raw_client
         self.unled: tuple[str, ...] = ()  # the stores that run and lead none of the keys
         self._rows: dict[int, dict[str, Any]] = {}  # PD's stores by id, kept for times when PD is away
         self._sql_leaders: dict[int, int] = {}  # store by region
@@ -89,7 +89,7 @@ class KeySpace:
         else:
             await keys.split_ranges(self._lab.pd, self.cluster, self._config.parts)
             for start in starts:
-                await self._raw.read_region(start)
+                await self._raw_client.read_region(start)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
                 while await self._find_unled():
@@ -134,7 +134,7 @@ class KeySpace:
             if self.sql:
                 await self.sql.drop_database(REMOVE_TIMEOUT_S)
             else:
-                await keys.remove_keys(self._raw, config.run, config.parts, REMOVE_TIMEOUT_S)
+                await keys.remove_keys(self._raw_client, config.run, config.parts, REMOVE_TIMEOUT_S)
         except keys.RemovalError as error:
             if config.simulated_at:
                 return
@@ -169,13 +169,13 @@ class KeySpace:
         """Raise PlatformError unless each store can be reached, and a raw read is answered."""
         for store in await self._list_serving():
             try:
-                await self._raw.connect(store)
+                await self._raw_client.connect(store)
             except PlatformError as error:
                 is_tls = isinstance(error.__cause__, ssl.SSLError)
                 remedy = "see [tls] in the settings" if is_tls else f"publish its port {STORE_PORT}"
                 raise PlatformError(f"a store cannot be reached from here: {error}; {remedy}") from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
-        while (result := await self._raw.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
+        while (result := await self._raw_client.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
             if read_loop_time() > deadline:
                 raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
             await asyncio.sleep(keys.RETRY_S)

@@ -123,9 +123,9 @@ class Recorder:
         self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
         self._numbers = itertools.count(1)
         self._key_numbers = itertools.count(1)
-        self._waiting: dict[int, tuple[_Key, Operation]] = {}  # by client
-        self._changed: dict[_Key, None] = {}
-        self._undecided: dict[_Key, Analysis] = {}
+        self._pending_operations: dict[int, tuple[_Key, Operation]] = {}  # by client
+        self._changed_keys: dict[_Key, None] = {}
+        self._undecided_keys: dict[_Key, Analysis] = {}
         self._violation: Analysis | None = None
         self._recent: list[Operation] = []
         self._ticked_at = now()
@@ -169,25 +169,25 @@ class Recorder:
     def evaluate(self) -> Analysis:
         """Check the keys that have changed. A write that still waits for its response counts as unknown."""
         if self._violation is None:
-            for key in self._changed:
+            for key in self._changed_keys:
                 waiting_operations = (
-                    op for its_key, op in self._waiting.values() if its_key is key and op.function != "read"
+                    op for its_key, op in self._pending_operations.values() if its_key is key and op.function != "read"
                 )
                 analysis = check_history([*key.operations, *waiting_operations], key.model)
-                self._undecided.pop(key, None)
+                self._undecided_keys.pop(key, None)
                 if analysis.verdict is Verdict.UNKNOWN:
-                    self._undecided[key] = analysis
+                    self._undecided_keys[key] = analysis
                 elif analysis.verdict is Verdict.VIOLATED:
                     self._violation = analysis
                     break
-        self._changed.clear()
+        self._changed_keys.clear()
         reads = (
             op for op in self._accounts.operations if op.function == "read" and op.outcome is OperationOutcome.DONE
         )
         self._accounts.operations = list(itertools.islice(reads, 1))  # all later ones are held to this one alone
         checked_count = self.outcomes[OperationOutcome.DONE]
         plain = Analysis(Verdict.VALID) if checked_count else Analysis(reason="no operation was done")
-        worst = self._violation or next(iter(self._undecided.values()), plain)
+        worst = self._violation or next(iter(self._undecided_keys.values()), plain)
         return replace(worst, checked=checked_count, unknown=self.outcomes[OperationOutcome.UNKNOWN])
 
     def take_tick(self) -> CheckTick:
@@ -198,7 +198,8 @@ class Recorder:
         cell_s = max(self._ticked_at - began, 1e-6) / consistency.CELLS_PER_TICK
         lanes = [[consistency.IDLE_CELL] * consistency.CELLS_PER_TICK for _ in range(CLIENTS)]
         waiting_operations = [
-            (replace(op, ended=self._ticked_at), consistency.WAITING_CELL) for _, op in self._waiting.values()
+            (replace(op, ended=self._ticked_at), consistency.WAITING_CELL)
+            for _, op in self._pending_operations.values()
         ]
         # A cell shows the worst that happened in it.
         ordered_operations = sorted(self._recent, key=lambda op: list(OperationOutcome).index(op.outcome))
@@ -313,18 +314,18 @@ class Recorder:
     def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
         began = self._now()
         operation = Operation(client, function, value, OperationOutcome.UNKNOWN, began, began, key.name)
-        self._waiting[client] = key, operation
+        self._pending_operations[client] = key, operation
         self._sinks[key.model].add_invocation(operation)
         return operation
 
     def _end(self, key: _Key, operation: Operation) -> None:
         operation = replace(operation, ended=self._now())
-        del self._waiting[int(operation.client)]
+        del self._pending_operations[int(operation.client)]
         key.operations.append(operation)
         self._recent.append(operation)
         if operation.outcome is OperationOutcome.DONE:
             self.served.add(operation.node)
-        self._changed[key] = None
+        self._changed_keys[key] = None
         self.outcomes[OperationOutcome.DONE if operation.found else operation.outcome] += (
             1  # a refused swap has read its key
         )

@@ -147,13 +147,13 @@ class _Search:
         self._certain = certain
         self._can_repeat = can_repeat
         self._budget = budget
-        self._needed = range(len(certain)) if needed is None else needed
+        self._needed_indexes = range(len(certain)) if needed is None else needed
         self._effects = [find_effect(each) for each in certain]
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
-        self._open: list[list[int]] = []  # for each operation, those that are open at its end
-        self._unknown: dict[Effect, list[_UnknownWrite]] = {}
+        self._open_operations: list[list[int]] = []  # for each operation, those that are open at its end
+        self._unknown_writes: dict[Effect, list[_UnknownWrite]] = {}
         for number, write in enumerate(unknown):
-            self._unknown.setdefault(find_effect(write), []).append(_UnknownWrite(1 << number, write.began))
+            self._unknown_writes.setdefault(find_effect(write), []).append(_UnknownWrite(1 << number, write.began))
 
     def count_placed(self) -> int:
         """Return how many operations, by their end, the best order explains."""
@@ -179,15 +179,15 @@ class _Search:
     def _list_next_states(self, state: _State) -> Iterator[_State]:
         """Yield the state after each write that may come next."""
         first, placed, value, used, is_unseen = state
-        if first not in self._needed:
+        if first not in self._needed_indexes:
             yield self._place_reads(first, placed | 1, value, used, False)
         # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
         fitting_values = (value,) if is_unseen else (value, NO_VALUE)
-        for index in self._open[first]:
+        for index in self._open_operations[first]:
             saw, left = self._effects[index]
             if left is not NO_VALUE and saw in fitting_values and not state.has_placed(index):
                 yield self._place_reads(first, placed | 1 << (index - first), left, used, False)
-        for (saw, left), writes in self._unknown.items():
+        for (saw, left), writes in self._unknown_writes.items():
             self._budget.spend(1)
             if saw in fitting_values and left != value:
                 self._budget.spend(len(writes) // 4)
@@ -199,14 +199,14 @@ class _Search:
     def _place_reads(self, first: int, placed: int, value: Any, used: int, is_unseen: bool) -> _State:
         """Return this state with every open read placed that fits. A read changes nothing, so that loses no order."""
         while first < len(self._certain):
-            if first == len(self._open):
+            if first == len(self._open_operations):
                 self._open_next()
             if not placed & 1:
-                self._budget.spend(len(self._open[first]))
-                for index in self._open[first]:
+                self._budget.spend(len(self._open_operations[first]))
+                for index in self._open_operations[first]:
                     saw, left = self._effects[index]
                     bit = 1 << (index - first)
-                    fits = left is NO_VALUE and (saw == value or index not in self._needed)
+                    fits = left is NO_VALUE and (saw == value or index not in self._needed_indexes)
                     if fits and not placed & bit:
                         placed |= bit
                         is_unseen = False
@@ -218,9 +218,9 @@ class _Search:
 
     def _open_next(self) -> None:
         """Note which operations are open at the end of the next one. Only they can take effect before it."""
-        first = len(self._open)
-        indexes = self._open[-1][1:] if first else []
+        first = len(self._open_operations)
+        indexes = self._open_operations[-1][1:] if first else []
         while self._unbegun and self._certain[self._unbegun[-1]].began <= self._certain[first].ended:
             indexes.append(self._unbegun.pop())
         self._budget.spend(len(indexes))
-        self._open.append(sorted(indexes))
+        self._open_operations.append(sorted(indexes))

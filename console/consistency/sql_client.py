@@ -73,7 +73,7 @@ class SqlClient:
         self._kv = f"{self._database}.kv"
         self._bank = f"{self._database}.bank"
         self._tables = [self._kv]
-        self._idle: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
+        self._idle_connections: dict[str, list[Any]] = defaultdict(list)  # connections by TiDB
         self._may_exist = True  # the database, unless its creation was denied
         self._login: dict[str, Any] = {}
         self.sent = Counter[str]()  # by TiDB
@@ -220,7 +220,9 @@ class SqlClient:
                 server = self._random.choice(await self._list_running())
                 name = server.service
                 self.sent[name] += 1
-                connection = self._idle[name].pop() if self._idle[name] else await self._connect(server)
+                connection = (
+                    self._idle_connections[name].pop() if self._idle_connections[name] else await self._connect(server)
+                )
                 try:
                     if commits:
                         await _execute(connection, "BEGIN PESSIMISTIC")
@@ -230,7 +232,7 @@ class SqlClient:
                     result = RawResult(OperationOutcome.NOT_DONE, name, declined.args)
                 if is_committing := commits and result.outcome is OperationOutcome.DONE:
                     await _execute(connection, "COMMIT")
-            self._idle[name].append(connection)
+            self._idle_connections[name].append(connection)
             connection = None
             return result
         except Exception as error:  # noqa: BLE001 - the library raises whatever its parser meets in garbage
@@ -266,7 +268,7 @@ class SqlClient:
 
     async def close(self) -> None:
         """Close all connections."""
-        for connections in self._idle.values():
+        for connections in self._idle_connections.values():
             while connections:
                 connections.pop().close()
 

@@ -67,7 +67,7 @@ class ChaosDemo:
         print_line: Callable[[Chapter, str], None] | None = None,
     ) -> None:
         self._script = find_script(scenario)
-        self._simulated = simulated
+        self._is_simulated = simulated
         self._project = project
         self._seed = seed
         self._options = PlayOptions(print_line or _ignore_line, auto=True, target=target, detect_s=detect_s)
@@ -77,7 +77,7 @@ class ChaosDemo:
 
         Raises DemoFailedError, OpenError, StorageError and OSError.
         """
-        if self._simulated:
+        if self._is_simulated:
             play = self._options
             script = self._script
             played_demo = await asyncio.to_thread(

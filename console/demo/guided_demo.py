@@ -58,7 +58,7 @@ class GuidedDemo:
         self._stage = DemoStage(session, script, options)
         self._guess = AudienceGuess(session)
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
-        self._injected: list[int] = []  # chapters whose faults are still injected
+        self._injected_chapters: list[int] = []  # chapters whose faults are still injected
         self._has_load = True
         self._explanations: list[str] = []  # the diagnosed faults, in their order
         self._is_recovered = False  # the latest revert has led to a healthy cluster
@@ -162,7 +162,7 @@ class GuidedDemo:
 
     async def _go_back(self) -> None:
         self._stage.open_previous()
-        if any(n >= self._stage.number for n in self._injected):
+        if any(n >= self._stage.number for n in self._injected_chapters):
             await self._revert_all("the presenter goes back")
 
     async def _show_health(self, part: ScriptChapter) -> int | None:
@@ -234,7 +234,7 @@ class GuidedDemo:
         return is_serving_load(self._session.view().cluster)
 
     async def _inject_fault(self, part: ScriptChapter) -> int | None:
-        if not self._injected and not self._check.is_refused:
+        if not self._injected_chapters and not self._check.is_refused:
             await self._check.start_in_background()
         await self._stage.wait_for_presenter(part, next_step="injects the fault")
         if not part.refused:
@@ -254,7 +254,7 @@ class GuidedDemo:
                 return None
             self._note_deviation(f"refused ({result.code}): {result.reason}")
             return ExitCode.REFUSED
-        self._injected.append(self._stage.number)
+        self._injected_chapters.append(self._stage.number)
         self._is_recovered = False
         if part.refused:
             self._note_deviation(f"the guard should have refused this ({part.refused})")
@@ -435,7 +435,7 @@ class GuidedDemo:
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)
         self.reverts += results
-        self._injected.clear()
+        self._injected_chapters.clear()
         return results
 
     async def _show_report(self, part: ScriptChapter) -> None:

@@ -24,13 +24,13 @@ class NotesFile:
     def __init__(self, home: Path) -> None:
         self._path = home / NOTES_FILE_NAME
         self._began = time.time()
-        self._shown = 0
+        self._shown_number = 0
 
     def write_chapter(self, chapter: Chapter) -> None:
         """Write a chapter that begins."""
-        if chapter.number == self._shown:
+        if chapter.number == self._shown_number:
             return
-        self._shown = chapter.number
+        self._shown_number = chapter.number
         self._write_file(
             {
                 "began": self._began,

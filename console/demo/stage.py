@@ -50,15 +50,15 @@ class DemoStage:
         self.number = 0  # of the present chapter, from 0
         self._next_step = ""  # what `space` does, if it is not the next chapter
         self._caption = ""
-        self._aborted = self._going_back = self._skip = self._waiting = False
+        self._is_aborted = self._going_back = self._skip = self._is_waiting = False
         self._continue = asyncio.Event()
-        self._until: float | None = None  # when the present wait for the cluster ends
+        self._wait_deadline: float | None = None  # when the present wait for the cluster ends
 
     # -- the presenter ----------------------------------------------------------------------------------------------
 
     def move_on(self) -> None:
         """Continue; a step that is waiting for the cluster is skipped."""
-        self._skip = not self._waiting
+        self._skip = not self._is_waiting
         self._wake_up()
 
     def go_back(self) -> None:
@@ -69,7 +69,7 @@ class DemoStage:
 
     def abort(self) -> None:
         """Stop at once. The last chapter has nothing left to stop: it just ends."""
-        self._aborted = self.number < len(self._script.chapter) - 1
+        self._is_aborted = self.number < len(self._script.chapter) - 1
         self._wake_up()
 
     def _wake_up(self) -> None:
@@ -101,10 +101,10 @@ class DemoStage:
             total=len(parts),
             title=part.shown_title,
             caption=self._caption,
-            waiting=self._waiting,
+            waiting=self._is_waiting,
             notes=part.notes,
             following=next_title,
-            until=self._until,
+            until=self._wait_deadline,
             focus=DEFAULTS_BY_ACT[part.does].focus,
         )
 
@@ -120,12 +120,12 @@ class DemoStage:
             await self._session.resources.clock.sleep(part.read_s)
         else:
             self._continue.clear()
-            self._waiting = True
+            self._is_waiting = True
             self._next_step = next_step
             self.show_caption(self._caption)
-            if not (self._aborted or self._going_back):
+            if not (self._is_aborted or self._going_back):
                 await self._continue.wait()
-            self._waiting = False
+            self._is_waiting = False
             self._next_step = ""
             self.show_caption(self._caption)
         self._raise_if_stopped()
@@ -138,20 +138,20 @@ class DemoStage:
 
         def is_over() -> bool:
             is_skipped = skips and self._skip and self._session.now() - began >= MIN_SKIP_DELAY_S
-            return self._aborted or self._going_back or is_skipped or condition()
+            return self._is_aborted or self._going_back or is_skipped or condition()
 
         if skips and not self._options.auto and not condition():
-            self._until = began + seconds
+            self._wait_deadline = began + seconds
             self.show_caption(self._caption)
         await self._session.wait_until(is_over, real)
-        if self._until is not None:
-            self._until = None
+        if self._wait_deadline is not None:
+            self._wait_deadline = None
             self.show_caption(self._caption)
         self._raise_if_stopped()
         return condition()
 
     def _raise_if_stopped(self) -> None:
-        if self._aborted:
+        if self._is_aborted:
             raise DemoAbortedError
         if self._going_back:
             raise WentBackError

@@ -104,23 +104,23 @@ class Tutorial:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._number = 0
-        self._moved = 0  # how many steps the learner wants to move from here
-        self._over = asyncio.Event()
+        self._requested_steps = 0  # how many steps the learner wants to move from here
+        self._end_event = asyncio.Event()
         self.done_titles: list[str] = []  # titles of the completed steps
 
     async def run(self) -> None:
         """Play all steps; the session continues after the last one."""
         self._session.set_demo(self)
         await self._session.wait_until(lambda: bool(self._session.view().cluster.leader), 60.0)
-        while self._number < len(TUTORIAL_STEPS) and not self._over.is_set():
+        while self._number < len(TUTORIAL_STEPS) and not self._end_event.is_set():
             await self._play_step(TUTORIAL_STEPS[self._number])
         self._session.set_chapter(None)
         self._session.report_action(f"tutorial: {len(self.done_titles)} of {len(TUTORIAL_STEPS)} steps done")
 
     async def _play_step(self, step: TutorialStep) -> None:
         view_before = self._session.view()
-        direction = self._moved
-        self._moved = 0
+        direction = self._requested_steps
+        self._requested_steps = 0
         if step.needs_fault and not view_before.active:
             self._number += -1 if direction < 0 else 1
             return
@@ -128,7 +128,11 @@ class Tutorial:
         hint = ""
 
         def is_over() -> bool:
-            return bool(self._moved) or self._over.is_set() or step.is_done(view_before, self._session.view())
+            return (
+                bool(self._requested_steps)
+                or self._end_event.is_set()
+                or step.is_done(view_before, self._session.view())
+            )
 
         def has_new_hint() -> bool:
             return step.find_hint(self._session.view()) != hint
@@ -138,11 +142,11 @@ class Tutorial:
             if not is_over():
                 hint = step.find_hint(self._session.view())
                 self._show_text(step, hint + step.instruction, asks=True)
-        if not self._moved and not self._over.is_set():
+        if not self._requested_steps and not self._end_event.is_set():
             self.done_titles.append(step.title)
             self._show_text(step, f"Done. {step.explanation}")
             await self._session.resources.clock.sleep(PRAISE_PERIOD_S)
-        self._number = max(0, self._number + (self._moved or 1))
+        self._number = max(0, self._number + (self._requested_steps or 1))
 
     def _show_text(self, step: TutorialStep, text: str, *, asks: bool = False) -> None:
         self._session.set_chapter(
@@ -160,7 +164,7 @@ class Tutorial:
         self._move_by(-1)
 
     def _move_by(self, steps: int) -> None:
-        self._moved = steps
+        self._requested_steps = steps
         self._session.set_chapter(self._session.view().chapter)  # wakes the waiting step
 
     def answer(self, text: str) -> str:
@@ -170,5 +174,5 @@ class Tutorial:
 
     async def abort(self) -> None:
         """End the tutorial; the console stays open."""
-        self._over.set()
+        self._end_event.set()
         self._move_by(1)

@@ -34,7 +34,7 @@ class Baseline:
         self._tuning = tuning
         self._past: deque[float] = deque(maxlen=tuning.window)
         self._recent: deque[tuple[float, float]] = deque(maxlen=tuning.run)  # time, value
-        self._learned = 0
+        self._learned_count = 0
         self.expected: float | None = None
         self.is_unusual = False
         self.since = 0.0  # time of the first value of the present state, unusual or not
@@ -85,8 +85,8 @@ class Baseline:
 
     def _learn_value(self, value: float) -> None:
         self._past.append(value)
-        self._learned += 1
-        is_due = self.expected is None or self._learned * REFRESHES_PER_WINDOW >= len(self._past)
+        self._learned_count += 1
+        is_due = self.expected is None or self._learned_count * REFRESHES_PER_WINDOW >= len(self._past)
         if is_due and len(self._past) >= self._tuning.warm_up:
             self.expected = median(self._past)
-            self._learned = 0
+            self._learned_count = 0

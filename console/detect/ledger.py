@@ -62,20 +62,20 @@ class Ledger:
         self.noise = Noise(Cluster(), ())
         self._t = 0.0
         self._noun = "container"
-        self._departed: frozenset[str] = frozenset()
+        self._departed_components: frozenset[str] = frozenset()
         self._updated_at: dict[FindingKey, float] = {}
         self._highest: dict[FindingKey, float] = {}
-        self._changed: list[Finding] = []
+        self._changed_findings: list[Finding] = []
 
     def begin_tick(self, cluster: Cluster) -> None:
         """Evaluate the noise of this moment, before the detectors run."""
         self._t = cluster.t
         self.noise = Noise(cluster, self.active.values(), self.noise)
         self._noun = cluster.traits.noun
-        if cluster.departed != self._departed:
-            self._departed = cluster.departed
+        if cluster.departed != self._departed_components:
+            self._departed_components = cluster.departed
             # The end of a store that has left may have been seen a moment before PD's list.
-            for finding in [f for f in self.active.values() if f.component in self._departed]:
+            for finding in [f for f in self.active.values() if f.component in self._departed_components]:
                 is_its_end = cluster.t - finding.onset <= DEPARTURE_S
                 self._end_finding(finding, WITHDRAWN if is_its_end else cluster.t)
 
@@ -101,7 +101,7 @@ class Ledger:
             signal: If it is not the symptom's usual one.
             is_extreme: Strong enough for one even on a busy host.
         """
-        if component in self._departed:  # Whatever becomes of it is no problem of the cluster.
+        if component in self._departed_components:  # Whatever becomes of it is no problem of the cluster.
             return
         row = SYMPTOMS[symptom]
         signal = signal or row.signal
@@ -165,8 +165,8 @@ class Ledger:
 
     def take_changes(self) -> list[Finding]:
         """Return the changes since the last call, in order."""
-        has_changed = self._changed
-        self._changed = []
+        has_changed = self._changed_findings
+        self._changed_findings = []
         return has_changed
 
     def _end_finding(self, finding: Finding, t: float) -> None:
@@ -175,7 +175,7 @@ class Ledger:
         self._note_change(replace(finding, cleared=t, value=self._highest.pop(finding.key, finding.value)))
 
     def _note_change(self, finding: Finding) -> Finding:
-        self._changed.append(
+        self._changed_findings.append(
             replace(finding, text=describe_finding(finding, is_past=not finding.active, noun=self._noun))
         )
-        return self._changed[-1]
+        return self._changed_findings[-1]

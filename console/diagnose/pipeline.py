@@ -59,7 +59,7 @@ class DiagnosisPipeline:
 
     def __init__(self, *, blind: bool = False, sparse: bool = False) -> None:
         self.detection = Detection(blind=blind, sparse=sparse)
-        self._diagnosed: dict[str, DiagnosedIncident] = {}
+        self._diagnosed_incidents: dict[str, DiagnosedIncident] = {}
         self._open_incidents = 0  # of the evaluated ones
         self._evaluated_at = self._all_evaluated_at = -1.0
         self._known_starts: dict[str, float] = {}
@@ -73,7 +73,7 @@ class DiagnosisPipeline:
     @property
     def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
         """All incidents with their diagnoses, oldest first."""
-        return tuple(self._diagnosed.values())
+        return tuple(self._diagnosed_incidents.values())
 
     def feed(self, obs: Observation) -> bool:
         """Process one observation; return whether an incident or its diagnosis changed."""
@@ -100,16 +100,18 @@ class DiagnosisPipeline:
         self._evaluated_at = self.cluster.t
         self._last_counts = counts
         present = {i.id for i in self.detection.incidents}
-        merged_ids = [i for i in self._diagnosed if i not in present]  # incidents that became part of another one
+        merged_ids = [
+            i for i in self._diagnosed_incidents if i not in present
+        ]  # incidents that became part of another one
         for gone in merged_ids:
-            del self._diagnosed[gone]
+            del self._diagnosed_incidents[gone]
         has_changed = bool(merged_ids)
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
         felt = [incident for incident in self.detection.incidents if _is_felt(incident)]
         for incident in self.detection.incidents:
-            previous = self._diagnosed.get(incident.id)
+            previous = self._diagnosed_incidents.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
             hypotheses = self._rank_hypotheses(incident, previous)
@@ -118,8 +120,8 @@ class DiagnosisPipeline:
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
             diagnosed_incident = DiagnosedIncident(incident, diagnosis, is_elsewhere)
             has_changed = has_changed or diagnosed_incident != previous
-            self._diagnosed[incident.id] = diagnosed_incident
-        self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed.values())
+            self._diagnosed_incidents[incident.id] = diagnosed_incident
+        self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed_incidents.values())
         return has_changed
 
     def _rank_hypotheses(self, incident: Incident, previous: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:

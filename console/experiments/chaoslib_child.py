@@ -189,7 +189,7 @@ class ToolkitServer:
     """Answers questions about one experiment at a time."""
 
     def __init__(self, out: TextIO) -> None:
-        self._out = out
+        self._output = out
         self._lock = threading.Lock()
         self._opened_experiment: OpenedExperiment | None = None
 
@@ -212,8 +212,8 @@ class ToolkitServer:
             answer = {"error": _ERROR_NAMES.sub("", f"{error}") or type(error).__name__}
         line = json.dumps({"id": question["id"], **_shorten_texts(answer)}, default=str)
         with self._lock:
-            self._out.write(line + "\n")
-            self._out.flush()
+            self._output.write(line + "\n")
+            self._output.flush()
 
     def _check(self, question: Mapping[str, Any]) -> dict[str, Any]:
         return {"complaints": list_complaints(question["experiment"], question["variables"])}

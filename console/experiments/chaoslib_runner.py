@@ -42,12 +42,12 @@ class ToolkitProcess:
         self._experiment = experiment
         self._runtime = runtime or Runtime()
         self._process: asyncio.subprocess.Process | None = None
-        self._listening: list[asyncio.Task[None]] = []
-        self._waiting: dict[int, asyncio.Future[Mapping[str, Any]]] = {}
+        self._reader_tasks: list[asyncio.Task[None]] = []
+        self._pending_requests: dict[int, asyncio.Future[Mapping[str, Any]]] = {}
         self._numbers = itertools.count()
         self._last_error_line = ""
-        self._opening = asyncio.Lock()
-        self._open = False
+        self._open_lock = asyncio.Lock()
+        self._is_open = False
 
     async def list_complaints(self) -> list[tuple[str, str]]:
         """Return the library's complaints about the file, each with the path of its field. Raises RuntimeError."""
@@ -61,8 +61,8 @@ class ToolkitProcess:
 
         Returns the configuration keys that could not be loaded. Raises RuntimeError.
         """
-        async with self._opening:
-            if self._open and self._alive:
+        async with self._open_lock:
+            if self._is_open and self._alive:
                 return ()
             answer = await self._request(
                 START_TIMEOUT_S + DEADLINE_S,
@@ -72,7 +72,7 @@ class ToolkitProcess:
                 dry=self._runtime.dry,
             )
             register_secret(*answer["secrets"])
-            self._open = True
+            self._is_open = True
             return tuple(clean_line(key, 120) for key in answer["lost"])
 
     async def perform_activity(self, activity: Mapping[str, Any], path: str = "") -> str:
@@ -138,7 +138,7 @@ class ToolkitProcess:
     async def _request(self, seconds: float, **question: Any) -> Mapping[str, Any]:
         process = await self._ensure_started()
         number = next(self._numbers)
-        answer = self._waiting[number] = asyncio.get_running_loop().create_future()
+        answer = self._pending_requests[number] = asyncio.get_running_loop().create_future()
         assert process.stdin is not None, "it was started with a pipe"
         try:
             process.stdin.write(json.dumps({"id": number, **question}, default=str).encode() + b"\n")
@@ -150,7 +150,7 @@ class ToolkitProcess:
             await self._end_process("another activity did not end, so the process was killed")
             raise RuntimeError(f"it did not end within {seconds:g} s") from error
         finally:
-            self._waiting.pop(number, None)
+            self._pending_requests.pop(number, None)
         if "interrupted" in reply:
             raise RunInterruptedError(_format_line(reply["interrupted"]) or "a control interrupted the execution")
         if "error" in reply:
@@ -162,7 +162,7 @@ class ToolkitProcess:
             return self._process
         self._fail_all(self._last_error_line or "its process has ended")
         pipe = asyncio.subprocess.PIPE
-        self._open = False
+        self._is_open = False
         self._last_error_line = ""
         process = self._process = await asyncio.create_subprocess_exec(
             *build_own_command(CHILD_MODULE),
@@ -173,7 +173,7 @@ class ToolkitProcess:
             start_new_session=True,
             limit=_MAX_ANSWER_BYTES,
         )
-        self._listening = [
+        self._reader_tasks = [
             asyncio.create_task(self._read_answers(process), name="chaoslib answers"),
             asyncio.create_task(self._read_errors(process), name="chaoslib stderr"),
         ]
@@ -184,7 +184,7 @@ class ToolkitProcess:
         async for line in process.stdout:
             with contextlib.suppress(ValueError, TypeError, AttributeError):  # an activity may print to this pipe too
                 reply = json.loads(line)
-                waiting_request = self._waiting.get(reply.get("id"))
+                waiting_request = self._pending_requests.get(reply.get("id"))
                 if waiting_request is not None and not waiting_request.done():
                     waiting_request.set_result(reply)
         await process.wait()
@@ -199,7 +199,7 @@ class ToolkitProcess:
             self._last_error_line = words or self._last_error_line
 
     def _fail_all(self, why: str) -> None:
-        for waiting in self._waiting.values():
+        for waiting in self._pending_requests.values():
             if not waiting.done():
                 waiting.set_result({"error": why})
 
@@ -207,16 +207,16 @@ class ToolkitProcess:
         """End the process with all its children."""
         process = self._process
         self._process = None
-        self._open = False
+        self._is_open = False
         self._fail_all(why)
         if process is None:
             return
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
-        for task in self._listening:
+        for task in self._reader_tasks:
             task.cancel()
-        await asyncio.gather(*self._listening, return_exceptions=True)
+        await asyncio.gather(*self._reader_tasks, return_exceptions=True)
         if process.stdin is not None:
             process.stdin.close()
 

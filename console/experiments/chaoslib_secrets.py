@@ -33,7 +33,7 @@ class ExperimentSecrets:
             n for n, v in named_secrets if any(len(leaf) < MIN_SECRET_LENGTH for leaf in _iterate_leaves(v))
         }
         self._short_groups = {k for k, group in groups.items() if self._short_names & {str(n) for n in group}}
-        self._configured = bool(self._short_names & {str(n) for n in configuration})
+        self._has_short_configuration = bool(self._short_names & {str(n) for n in configuration})
 
     def has_short_secret(self, activity: Any) -> bool:
         """Return whether an activity receives a secret that is too short to be found in its output."""
@@ -46,7 +46,7 @@ class ExperimentSecrets:
         return bool(
             self._short_names & _find_variable_names(activity)
             or requested_groups & self._short_groups
-            or (python and self._configured)
+            or (python and self._has_short_configuration)
         )
 
 

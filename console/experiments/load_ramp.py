@@ -177,7 +177,7 @@ class LoadRamp:
         self._client_ops = 0.0  # operations/s of the watched client while no other client runs
         self._requests_per_operation = 0.0  # requests to the stores per operation
         self._peak = 0.0  # operations/s
-        self._offered = 0.0
+        self._offered_ops = 0.0
 
     def begin(self, settle_s: float = 0.0) -> None:
         """Begin to count after this many seconds."""
@@ -209,7 +209,7 @@ class LoadRamp:
         """Return the second client's operations/s, so that all clients together offer the step's share of the peak."""
         share = (step.percent or 0.0) / 100 * self._peak
         rate = max(MIN_RATE, float(round(share - self._client_ops)))
-        self._offered = self._client_ops + rate
+        self._offered_ops = self._client_ops + rate
         return rate
 
     async def measure_step(self, step: Step) -> MeasuredLoad | None:
@@ -223,7 +223,7 @@ class LoadRamp:
             if reached_ops <= 0:
                 raise LoadNotMeasuredError("the stores answered no requests")
             self._peak = reached_ops
-        offered_ops = None if step.peak else self._offered
+        offered_ops = None if step.peak else self._offered_ops
         load = MeasuredLoad(step.name, step.percent, offered_ops, reached_ops, client.latency_ms, client.errors_percent)
         self._loads.append(load)
         return load

@@ -45,7 +45,7 @@ class Execution:
         self.state = RunState(experiment)
         self._context = context
         self._emit = emit
-        self._seen = seen
+        self._on_sample = seen
         self._watches: dict[str, abort_conditions.AbortWatch] = {}  # by phase
         self._stop = asyncio.Event()
         self._file = FileHypothesis(self.state, context, self._stop_method)
@@ -150,8 +150,8 @@ class Execution:
     async def _sample_repeatedly(self) -> None:
         while True:
             self._take_sample()
-            if self._seen is not None:
-                self._seen(self.state)
+            if self._on_sample is not None:
+                self._on_sample(self.state)
             await self._context.sleep(POLL_S)
 
     def _take_sample(self) -> None:

@@ -43,20 +43,20 @@ class EffectWatch:
     """The cluster right before the fault, at the end of the fault and now, and the client's errors in between."""
 
     def __init__(self) -> None:
-        self._before = self._under_fault = self._latest = Cluster()
+        self._cluster_before = self._cluster_under_fault = self._latest_cluster = Cluster()
         # A cluster holds only the newest burst of errors, so the earlier ones are kept here, by their start.
         self._bursts = defaultdict[tuple[str, ClientErrorKind], dict[float, ClientErrorBurst]](dict)
 
     def add_cluster(self, cluster: Cluster, *, injected: bool, reverted: bool) -> None:
         """Add the cluster of one sample."""
-        self._latest = cluster
+        self._latest_cluster = cluster
         if not injected:
-            self._before = cluster
+            self._cluster_before = cluster
             return
         if not reverted:
-            self._under_fault = cluster
+            self._cluster_under_fault = cluster
         for key, burst in cluster.workload.complaints.items():
-            if burst.at > self._before.t:
+            if burst.at > self._cluster_before.t:
                 self._bursts[key][burst.first] = burst
 
     def summarize_effects(self, began: float) -> RunEffects:
@@ -65,9 +65,9 @@ class EffectWatch:
         Args:
             began: The time of the first injection.
         """
-        load = self._latest.workload
-        counts = self._latest.regions.counts
-        is_log_read = load.last_line is not None and load.last_line > self._before.t
+        load = self._latest_cluster.workload
+        counts = self._latest_cluster.regions.counts
+        is_log_read = load.last_line is not None and load.last_line > self._cluster_before.t
         connections = (
             ConnectionErrors(
                 *key,
@@ -78,12 +78,12 @@ class EffectWatch:
             for key, bursts in self._bursts.items()
         )
         return RunEffects(
-            stores=_compare_stores(self._before, self._under_fault),
+            stores=_compare_stores(self._cluster_before, self._cluster_under_fault),
             connections=tuple(sorted(connections, key=lambda errors: errors.first_s)),
-            secret_lines=load.secret_lines - self._before.workload.secret_lines if is_log_read else None,
+            secret_lines=load.secret_lines - self._cluster_before.workload.secret_lines if is_log_read else None,
             # A region can be in both of PD's lists.
             short_regions=max((counts[check] for check in ("miss-peer", "down-peer") if check in counts), default=None),
-            lost_replicas=_count_lost_replicas(self._before, self._under_fault),
+            lost_replicas=_count_lost_replicas(self._cluster_before, self._cluster_under_fault),
         )
 
 

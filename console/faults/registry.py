@@ -34,7 +34,7 @@ class Registry:
         self.calls: dict[str, asyncio.Task[None]] = {}  # engine calls by injection, until their effect is verified
         self.reverts: dict[str, asyncio.Task[Revert]] = {}  # running reverts by injection
         self._by_id: dict[str, Injection] = {}
-        self._beginning: set[str] = set()
+        self._starting_ids: set[str] = set()
 
     @property
     def all(self) -> tuple[Injection, ...]:
@@ -59,12 +59,12 @@ class Registry:
 
     async def begin(self, injection: Injection) -> None:
         """Write an injection of this console to the journal, then add it; see `Journal.begin`. Raises StorageError."""
-        self._beginning.add(injection.id)  # or `read_journal` would take it for another process's injection
+        self._starting_ids.add(injection.id)  # or `read_journal` would take it for another process's injection
         try:
             await self.journal.begin(injection)
             self.put(injection)
         finally:
-            self._beginning.discard(injection.id)
+            self._starting_ids.discard(injection.id)
 
     def put(self, injection: Injection) -> None:
         """Add or replace an injection."""
@@ -98,7 +98,7 @@ class Registry:
         for injection in await self.journal.list_recent(MAX_JOURNAL_ROWS):
             before = self._by_id.get(injection.id)
             # A change made here while the journal was being read is newer than the row.
-            moved_meanwhile = before is not known_injections.get(injection.id) or injection.id in self._beginning
+            moved_meanwhile = before is not known_injections.get(injection.id) or injection.id in self._starting_ids
             if injection.id in busy or moved_meanwhile:
                 continue
             if before is None and injection.state.live:

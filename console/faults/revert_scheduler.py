@@ -61,7 +61,7 @@ class RevertScheduler:
         self.late: set[asyncio.Task[None]] = set()  # checks of faults, and reverts of calls that may land
         self._retry_at: dict[str, float] = {}  # monotonic time before which an injection is left alone
         self.early_ends: dict[str, str] = {}  # why a fault of this console is no longer in force, by injection
-        self._landed: set[str] = set()  # watched injections whose late call has taken effect
+        self._landed_ids: set[str] = set()  # watched injections whose late call has taken effect
 
     def list_due(self) -> list[Injection]:
         """Return the live injections to revert now."""
@@ -81,7 +81,7 @@ class RevertScheduler:
 
     def _has_landed(self, injection: Injection, now: float) -> bool:
         """Return whether a late call is known to have taken effect, and start the next check if one is due."""
-        if injection.id in self._landed:
+        if injection.id in self._landed_ids:
             return True
         if now >= self._retry_at.get(injection.id, 0.0):
             self._retry_at[injection.id] = now + RETRY_DELAY_S
@@ -118,7 +118,7 @@ class RevertScheduler:
         if await revert_procedure.is_still_reverted(self._lab, self._registry.journal, injection, self._pace):
             await self._registry.read_result(injection)
         else:
-            self._landed.add(injection.id)
+            self._landed_ids.add(injection.id)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(work)
@@ -159,7 +159,7 @@ class RevertScheduler:
         self._retry_at[injection.id] = time.monotonic() + RETRY_DELAY_S
         if call is not None and not call.done():
             self._start_task(self._revert_after_landing(call, injection))
-        self._landed.discard(injection.id)
+        self._landed_ids.discard(injection.id)
         self.early_ends.pop(injection.id, None)
         await self._registry.read_result(injection)
         await self._record_result(result)

@@ -61,7 +61,7 @@ class OwnLoadProcess:
         self._process = identify_this_process()
         self._state = OwnLoadState(config.run, LoadPhase.STARTING, config.workload, config.rate, config.through_sql)
         self._fault = ""  # the injection that is in force
-        self._served = 0
+        self._served_count = 0
         self._stop = asyncio.Event()
 
     async def run(self, commands: asyncio.StreamReader) -> OwnLoadState:
@@ -125,7 +125,7 @@ class OwnLoadProcess:
             task.result()
 
     async def _remove_records(self) -> None:
-        row = {"lab": self._config.lab, "id": self._config.run, "operations": self._served, "keys_removed": True}
+        row = {"lab": self._config.lab, "id": self._config.run, "operations": self._served_count, "keys_removed": True}
         try:
             await self._keys.remove()
         except KeysRemainError as error:
@@ -139,7 +139,7 @@ class OwnLoadProcess:
             await asyncio.sleep(TICK_S / self._config.speed)
             if not self._traffic.is_paused and self._traffic.counted_s >= TICK_S / 2:
                 tick = self._traffic.take_tick()
-                self._served += tick.count
+                self._served_count += tick.count
                 self._report(LoadPhase.RUNNING, tick)
 
     async def _obey_faults(self) -> None:

@@ -139,13 +139,13 @@ class SimServer:
         self._subnet = find_free_subnet() if can_have_own_addresses else ""
         self._spec = replace(spec, regions=regions or REGIONS_A_STORE * spec.stores, subnet=self._subnet or spec.subnet)
         self.model = model or ModelEndpoint()
-        self._ready: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
+        self._ready_future: concurrent.futures.Future[SimAddresses] = concurrent.futures.Future()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stop: asyncio.Event | None = None
         self._world: World | None = None
         self._clock: SimClock | None = None
         self._folder = ""
-        self._closed = False
+        self._is_closed = False
         self._thread = threading.Thread(target=self._run_thread, name="simulator", daemon=True)
 
     # -- for the caller ----------------------------------------------------------------------------------------------
@@ -158,7 +158,7 @@ class SimServer:
         atexit.register(self.close)
         self._thread.start()
         try:
-            return self._ready.result(START_DEADLINE_S)
+            return self._ready_future.result(START_DEADLINE_S)
         except concurrent.futures.TimeoutError:
             self.close()
             raise RuntimeError("the simulator did not start in time") from None
@@ -170,7 +170,7 @@ class SimServer:
         """
         loop = self._loop
         clock = self._clock
-        if loop is None or clock is None or self._closed:
+        if loop is None or clock is None or self._is_closed:
             raise RuntimeError("the simulator is not running")
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
 
@@ -192,9 +192,9 @@ class SimServer:
 
         Every socket and the folder are removed when it returns. Idempotent; it takes seconds at the most.
         """
-        if self._closed:
+        if self._is_closed:
             return
-        self._closed = True
+        self._is_closed = True
         loop = self._loop
         stop = self._stop
         if loop is not None and stop is not None and self._thread.is_alive():
@@ -214,7 +214,7 @@ class SimServer:
     @property
     def addresses(self) -> SimAddresses:
         """The addresses of the server; raises if it did not start."""
-        return self._ready.result(START_DEADLINE_S)
+        return self._ready_future.result(START_DEADLINE_S)
 
     # -- in the thread -----------------------------------------------------------------------------------------------
 
@@ -222,12 +222,12 @@ class SimServer:
         try:
             asyncio.run(self._serve_world())
         except BaseException as error:
-            if not self._ready.done():
-                self._ready.set_exception(error)
+            if not self._ready_future.done():
+                self._ready_future.set_exception(error)
             else:
                 LOG.exception("the simulator stopped")
         finally:
-            self._closed = True
+            self._is_closed = True
             self._remove_folder()
 
     def _remove_folder(self) -> None:
@@ -258,7 +258,7 @@ class SimServer:
             model = self._serve_http(self.model.handle, servers, doors)
             kubeconfig = self._serve_kube(world, clock, servers, doors) if self._has_kube else ""
             clock_task = asyncio.create_task(clock.advance_forever())
-            self._ready.set_result(self._build_addresses(world, docker_host, model, kubeconfig))
+            self._ready_future.set_result(self._build_addresses(world, docker_host, model, kubeconfig))
             stopped_task = asyncio.create_task(self._stop.wait())
             await asyncio.wait({stopped_task, clock_task}, return_when=asyncio.FIRST_COMPLETED)
             stopped_task.cancel()

@@ -98,10 +98,10 @@ class TimedRequest:
         except StopIteration as end:
             self._finish_poll(cast(Outcome, end.value))
         else:
-            self._next = self._world.kernel.call_later(wait.seconds, self._run_step)
+            self._next_step = self._world.kernel.call_later(wait.seconds, self._run_step)
 
     def _time_out(self) -> None:
-        self._next.cancel()
+        self._next_step.cancel()
         self._work.close()
         self._finish_poll({"error": self.phase, "msg": ""})
 

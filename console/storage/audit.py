@@ -122,13 +122,13 @@ class AuditTrail:
 
     def __init__(self, db: Database, who: str) -> None:
         self._db = db
-        self._who = who
+        self._actor = who
         self.failed: Callable[[str], None] = lambda why: LOG.error("the audit log could not be written: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:
         """Add one row. Returns whether it was written."""
         try:
-            await append(self._db, self._who, action, data)
+            await append(self._db, self._actor, action, data)
         except StorageError as error:
             self.failed(str(error))
             return False

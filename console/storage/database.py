@@ -112,7 +112,7 @@ class Database:
         self._db = connection
         self._lock = lock
         self._why_copy = why_copy
-        self._closed = False
+        self._is_closed = False
         self._data_version = 0
 
     @staticmethod
@@ -218,7 +218,7 @@ class Database:
         return self._data_version != before
 
     def _check_open(self) -> None:
-        if self._closed:  # a late caller, after a session's end, gets the usual error for an unusable database
+        if self._is_closed:  # a late caller, after a session's end, gets the usual error for an unusable database
             raise StorageError(f"{self.path}: it is closed")
 
     async def copy_into(self, target: aiosqlite.Connection) -> None:
@@ -237,7 +237,7 @@ class Database:
 
     async def close(self) -> None:
         """Close the connection. Idempotent."""
-        self._closed = True
+        self._is_closed = True
         try:
             await self._db.close()
         except (sqlite3.Error, ValueError):

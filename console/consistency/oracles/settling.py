@@ -56,12 +56,14 @@ class SettlingChecker(Checker):
 
     def __init__(self, config: CheckConfig, lab: Lab, clients: OracleClients) -> None:
         super().__init__(config, lab, clients)
-        self._before = ClusterSnapshot({}, {}, 0)
+        self._snapshot_before = ClusterSnapshot({}, {}, 0)
         self._follows_resolved = False
 
     async def prepare(self) -> None:
-        self._before = await self._read_config()
-        self._follows_resolved = self._lab.read_wall() - convert_to_wall(self._before.resolved) < MAX_RESOLVED_AGE_S
+        self._snapshot_before = await self._read_config()
+        self._follows_resolved = (
+            self._lab.read_wall() - convert_to_wall(self._snapshot_before.resolved) < MAX_RESOLVED_AGE_S
+        )
 
     async def conclude(self) -> OracleResult:
         began = read_loop_time()
@@ -92,9 +94,9 @@ class SettlingChecker(Checker):
         problems = []
         for check, problem in _PROBLEM_BY_CHECK.items():
             count = now.regions_by_check[check]
-            if count > self._before.regions_by_check[check]:
+            if count > self._snapshot_before.regions_by_check[check]:
                 problems.append(f"PD lists {pluralize(count, 'region')} with {problem}")
-        if now.leader_gap > max(self._before.leader_gap, LEADER_TOLERANCE):
+        if now.leader_gap > max(self._snapshot_before.leader_gap, LEADER_TOLERANCE):
             counts = now.leaders_by_store
             fewest = min(counts, key=counts.__getitem__)
             fullest_store = max(counts, key=counts.__getitem__)

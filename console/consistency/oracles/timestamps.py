@@ -41,7 +41,7 @@ class TimestampChecker(Checker):
         self._members: list[str] = []
         self._highest = _Answer(0, "")
         self._answer_count = 0
-        self._answering: set[str] = set()
+        self._responding_members: set[str] = set()
         self._violation_count = 0
         self._first_violation = ""
         self._last_failure = "no member is known"
@@ -68,7 +68,7 @@ class TimestampChecker(Checker):
 
     def _add_answer(self, response: _Answer, earlier: _Answer) -> None:
         self._answer_count += 1
-        self._answering.add(response.member)
+        self._responding_members.add(response.member)
         self._highest = max(self._highest, response)
         if response.timestamp > earlier.timestamp:
             return
@@ -82,5 +82,5 @@ class TimestampChecker(Checker):
     async def conclude(self) -> OracleResult:
         if not self._answer_count:
             raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
-        summary = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._answering))} rose in order"
+        summary = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._responding_members))} rose in order"
         return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

@@ -180,17 +180,17 @@ class ViolationDetector(Detector):
     raises = (Symptom.VIOLATION,)
 
     def __init__(self) -> None:
-        self._reported = ""  # the check
+        self._reported_check = ""  # the check
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Report the violation of each check once, also if only its last read has found it."""
         check = cluster.consistency
-        if check is not None and check.violated_at is not None and check.run != self._reported:
-            self._reported = check.run
+        if check is not None and check.violated_at is not None and check.run != self._reported_check:
+            self._reported_check = check.run
             message = check.analysis.reason.removesuffix(".")
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)
             ledger.report(
                 Symptom.VIOLATION, CHECKED_COMPONENT, check.violated_at, other=message, fault=FaultWord.INCONSISTENCY
             )
-        elif check is None or not check.is_running or check.run != self._reported:
+        elif check is None or not check.is_running or check.run != self._reported_check:
             ledger.clear(Symptom.VIOLATION, CHECKED_COMPONENT, cluster.t)

@@ -24,7 +24,9 @@ class HungDiskDetector(Detector):
         self._samples = Samples()
         self._still_since: dict[str, float] = {}  # by store: the last scrape that counted a write
         self._scores: dict[str, float] = {}  # by store: the slow score of the last scrape
-        self._behind: dict[str, tuple[int | None, float]] = {}  # by member: the entry at which it lags, and since when
+        self._lagging_members: dict[
+            str, tuple[int | None, float]
+        ] = {}  # by member: the entry at which it lags, and since when
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape, and every member."""
@@ -61,13 +63,13 @@ class HungDiskDetector(Detector):
         newest = max((other.applied or 0 for other in cluster.members.values()), default=0)
         is_behind = member.applied is not None and member.applied < newest
         if not is_behind or not member.has_etcd_leader or probe.lost:
-            self._behind.pop(name, None)
+            self._lagging_members.pop(name, None)
             ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
             return
-        if name not in self._behind or self._behind[name][0] != member.applied:
-            self._behind[name] = (member.applied, cluster.t)
+        if name not in self._lagging_members or self._lagging_members[name][0] != member.applied:
+            self._lagging_members[name] = (member.applied, cluster.t)
             ledger.clear(Symptom.DISK_HANGS, name, cluster.t, Signal.MEMBERS)
-        _, since = self._behind[name]
+        _, since = self._lagging_members[name]
         if probe.reach is Reach.OK and probe.at - max(since, probe.since) >= MIN_BEHIND_S:
             ledger.report(Symptom.DISK_HANGS, name, member.applied_at, signal=Signal.MEMBERS, is_extreme=True)
 

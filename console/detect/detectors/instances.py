@@ -37,22 +37,22 @@ class InstanceDetector(Detector):
     def __init__(self) -> None:
         self._ran: set[str] = set()
         self._deaths: dict[str, int] = {}  # by the engine's events
-        self._well: dict[str, Instance] = {}  # as they were when they last had no finding
+        self._healthy_instances: dict[str, Instance] = {}  # as they were when they last had no finding
         self._last_event: EngineEvent | None = None
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every watched instance, unless it was well and has not changed."""
         if cluster.events and cluster.events[-1] is not self._last_event:
             self._last_event = cluster.events[-1]
-            self._well = {}
+            self._healthy_instances = {}
         for name, c in cluster.instances.items():
             if c.role is Role.PD and is_stranger(cluster, name):
                 for symptom in self.raises:
                     ledger.clear(symptom, name, WITHDRAWN)
-            elif c.role in _WATCHED_ROLES and self._well.get(name) is not c:
+            elif c.role in _WATCHED_ROLES and self._healthy_instances.get(name) is not c:
                 self._evaluate_instance(c, cluster, ledger)
                 if c.state == "running" and not any(ledger.find(symptom, name) for symptom in self.raises):
-                    self._well[name] = c
+                    self._healthy_instances[name] = c
 
     def _evaluate_instance(self, c: Instance, cluster: Cluster, ledger: Ledger) -> None:
         name = c.service
@@ -199,7 +199,7 @@ class CrashDetector(Detector):
 
     def __init__(self) -> None:
         self._samples = Samples()
-        self._lasting: dict[str, Crash] = {}  # by component: the crash from which it has not returned yet
+        self._open_crashes: dict[str, Crash] = {}  # by component: the crash from which it has not returned yet
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Report each new crash, and clear it with the next start of its server."""
@@ -212,17 +212,17 @@ class CrashDetector(Detector):
     def _report_crash(self, crash: Crash, cluster: Cluster, ledger: Ledger) -> None:
         if is_leftover(cluster, crash.component) or is_stranger(cluster, crash.component):
             return
-        self._lasting[crash.component] = crash
+        self._open_crashes[crash.component] = crash
         ledger.report(Symptom.CRASHED, crash.component, crash.t, other=crash.log.summary, fault=FaultWord.CRASH)
 
     def _clear_returned(self, cluster: Cluster, ledger: Ledger) -> None:
-        for name, crash in list(self._lasting.items()):
+        for name, crash in list(self._open_crashes.items()):
             back_at = _find_return(crash, cluster)
             if back_at is None and (is_leftover(cluster, name) or is_stranger(cluster, name)):
                 back_at = WITHDRAWN
             if back_at is not None:
                 ledger.clear(Symptom.CRASHED, name, back_at)
-                del self._lasting[name]
+                del self._open_crashes[name]
 
 
 def _find_return(crash: Crash, cluster: Cluster) -> float | None:
@@ -250,7 +250,7 @@ class LimitDetector(Detector):
     def __init__(self) -> None:
         self._samples = Samples()
         self._baseline: dict[tuple[str, str, Symptom], float] = {}  # by component and instance id
-        self._evaluated: dict[str, Mapping[str, int]] = {}
+        self._evaluated_limits: dict[str, Mapping[str, int]] = {}
         self._stats: dict[str, deque[InstanceStats]] = defaultdict(lambda: deque(maxlen=THROTTLING_WINDOW))
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -258,8 +258,8 @@ class LimitDetector(Detector):
         for name, c in cluster.instances.items():
             if c.role not in _WATCHED_ROLES:
                 continue
-            if c.limits and c.limits is not self._evaluated.get(name):
-                self._evaluated[name] = c.limits
+            if c.limits and c.limits is not self._evaluated_limits.get(name):
+                self._evaluated_limits[name] = c.limits
                 self._evaluate_limits(c, cluster, ledger)
             if c.stats is None:
                 ledger.clear(Symptom.THROTTLED, name, cluster.t)

@@ -191,7 +191,7 @@ class HotStoreDetector(Detector):
 
     def __init__(self) -> None:
         self._leaders: dict[str, float] = {}
-        self._sent: dict[str, Baseline] = defaultdict(lambda: Baseline(SENT_TUNING))
+        self._sent_baselines: dict[str, Baseline] = defaultdict(lambda: Baseline(SENT_TUNING))
         self._sampled_at = 0.0
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -201,7 +201,9 @@ class HotStoreDetector(Detector):
             ledger.clear(Symptom.CARRIES_ALL, None, cluster.t)
             self._learn_shares(cluster)
             return
-        sent_rates = {name: series.expected for name, series in self._sent.items() if series.expected is not None}
+        sent_rates = {
+            name: series.expected for name, series in self._sent_baselines.items() if series.expected is not None
+        }
         is_sampled = len(sent_rates) == len(cluster.stores)
         shares = sent_rates if is_sampled else self._leaders
         share_sum = sum(shares.values())
@@ -220,4 +222,4 @@ class HotStoreDetector(Detector):
                 self._leaders[name] = store.pd.leaders
             stats = cluster.instances[name].stats if name in cluster.instances else None
             if stats is not None and stats.tx_rate is not None and stats.at > sampled_at:
-                self._sent[name].add_value(stats.at, stats.tx_rate)
+                self._sent_baselines[name].add_value(stats.at, stats.tx_rate)

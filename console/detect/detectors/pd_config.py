@@ -119,7 +119,7 @@ class SlowHoldDetector(Detector):
     raises = (Symptom.HELD_AS_SLOW,)
 
     def __init__(self) -> None:
-        self._inferred: set[int] = set()  # ids of the held stores, where PD does not name them
+        self._inferred_store_ids: set[int] = set()  # ids of the held stores, where PD does not name them
         self._other_symptom_at: dict[str | None, float] = {}
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
@@ -144,8 +144,10 @@ class SlowHoldDetector(Detector):
     def _infer_held(self, cluster: Cluster) -> Collection[Any]:
         """Return the stores that have led nothing since they looked held."""
         idle = [s.pd for s in cluster.stores.values() if s.pd and s.pd.leaders == 0 and not s.pd.engine]
-        self._inferred = {pd.id for pd in idle if pd.id in self._inferred or may_be_held(pd.slow_score, pd.leaders)}
-        return self._inferred
+        self._inferred_store_ids = {
+            pd.id for pd in idle if pd.id in self._inferred_store_ids or may_be_held(pd.slow_score, pd.leaders)
+        }
+        return self._inferred_store_ids
 
 
 def _read_part(config: Mapping[str, Any], name: str) -> Mapping[str, Any]:

@@ -27,7 +27,9 @@ class PdStoreDetector(Detector):
 
     def __init__(self) -> None:
         self._leaders: Mapping[str, int] = {}  # by store, in the last answer
-        self._leaving: dict[str, tuple[float, Mapping[str, int]]] = {}  # when one last left, and all counts before that
+        self._leader_departures: dict[
+            str, tuple[float, Mapping[str, int]]
+        ] = {}  # when one last left, and all counts before that
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate heartbeat ages, states, space and leader counts."""
@@ -57,9 +59,9 @@ class PdStoreDetector(Detector):
             if count >= self._leaders.get(name, 0):
                 continue
             # Leaders may leave over several answers, so they are counted from before the first one left.
-            left_at, before = self._leaving.get(name, (-LEAVING_S, {}))
+            left_at, before = self._leader_departures.get(name, (-LEAVING_S, {}))
             before = before if t - left_at < LEAVING_S else self._leaders
-            self._leaving[name] = t, before
+            self._leader_departures[name] = t, before
             if not count:
                 successors = sorted((n for n in leaders if leaders[n] > before.get(n, 0)), key=natural_sort_key)
                 detail = join_words(successors) if 0 < len(successors) <= MAX_NAMED_SUCCESSORS else "other stores"

@@ -26,8 +26,8 @@ class SnapshotDetector(Detector):
     def __init__(self) -> None:
         self._samples = Samples()
         self._unreachable_at: dict[str | None, float] = {}  # by component: when it was last absent
-        self._last: dict[str, StoreMetrics] = {}  # by store: its scrape before
-        self._applied: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
+        self._last_metrics: dict[str, StoreMetrics] = {}  # by store: its scrape before
+        self._applied_counts: dict[str, float] = {}  # by store: the snapshots of the finding that lasts
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate every store with a new scrape."""
@@ -35,21 +35,21 @@ class SnapshotDetector(Detector):
             (name, cluster.t) for _, symptom, name in ledger.active if symptom in _ABSENCE_SYMPTOMS
         )
         for name, metrics in self._samples.take_scrapes(cluster):
-            gain = _count_gain(self._last.get(name), metrics)
-            self._last[name] = metrics
+            gain = _count_gain(self._last_metrics.get(name), metrics)
+            self._last_metrics[name] = metrics
             is_back = cluster.t - self._unreachable_at.get(name, -math.inf) <= RETURN_S
-            if gain > 0 and (is_back or name in self._applied):
-                self._applied[name] = self._applied.get(name, 0.0) + gain
+            if gain > 0 and (is_back or name in self._applied_counts):
+                self._applied_counts[name] = self._applied_counts.get(name, 0.0) + gain
                 onset = max(find_middle(metrics), self._unreachable_at[name])
-                count = self._applied[name]
+                count = self._applied_counts[name]
                 ledger.report(Symptom.SNAPSHOTS_NEEDED, name, onset, value=count, fault=FaultWord.LONG_ABSENCE)
             else:
                 self._end_finding(name, ledger, metrics.at - metrics.seconds)
-        for name in [name for name in self._applied if cluster.t - self._last[name].at > FRESH_SCRAPE_S]:
+        for name in [name for name in self._applied_counts if cluster.t - self._last_metrics[name].at > FRESH_SCRAPE_S]:
             self._end_finding(name, ledger, cluster.t)
 
     def _end_finding(self, name: str, ledger: Ledger, t: float) -> None:
-        self._applied.pop(name, None)
+        self._applied_counts.pop(name, None)
         ledger.clear(Symptom.SNAPSHOTS_NEEDED, name, t)
 
 

@@ -197,8 +197,8 @@ class Message:
         self.stop_reason: str | None = None  # None if it is not complete
         self.tokens_in = self.tokens_out = self.cache_written = self.cache_read = 0  # `tokens_in`: beside the cache
         self._narrative = Narrative()
-        self._written = 0
-        self._thinking = self._has_text = False
+        self._written_length = 0
+        self._is_thinking = self._has_text = False
 
     @property
     def text(self) -> str:
@@ -263,8 +263,8 @@ class Message:
         if not delta_text:
             return []
         block.parts.append(delta_text)
-        self._written += len(delta_text)
-        if self._written > MAX_TEXT_LENGTH:
+        self._written_length += len(delta_text)
+        if self._written_length > MAX_TEXT_LENGTH:
             raise DiagnosisError("the answer is too long; the text so far is kept")
         if block.kind != "text":
             return self._report_thinking()
@@ -273,9 +273,9 @@ class Message:
         return [NarrativeText(narrative)] if narrative else []
 
     def _report_thinking(self) -> list[Chunk]:
-        if self._thinking or self._has_text:
+        if self._is_thinking or self._has_text:
             return []
-        self._thinking = True
+        self._is_thinking = True
         return [Thinking()]
 
 
@@ -289,7 +289,7 @@ class Narrative:
     )
 
     def __init__(self) -> None:
-        self._waiting = ""
+        self._pending_text = ""
         self._state = "before"
 
     def add_text(self, text: str) -> str:
@@ -298,13 +298,13 @@ class Narrative:
             return text
         if self._state == "after":
             return ""
-        self._waiting += text
+        self._pending_text += text
         if self._state == "before" and not self._find_beginning():
             return self._read_plain_text()
-        match = self._whole.match(self._waiting)
+        match = self._whole.match(self._pending_text)
         raw = match[0] if match else ""
-        self._waiting = self._waiting[len(raw) :]
-        if self._waiting.startswith('"'):
+        self._pending_text = self._pending_text[len(raw) :]
+        if self._pending_text.startswith('"'):
             self._state = "after"
         try:
             return str(json.loads(f'"{raw}"', strict=False))
@@ -312,19 +312,19 @@ class Narrative:
             return ""
 
     def _find_beginning(self) -> bool:
-        match = self._begin.match(self._waiting)
+        match = self._begin.match(self._pending_text)
         if match is not None:
             self._state = "within"
-            self._waiting = self._waiting[match.end() :]
+            self._pending_text = self._pending_text[match.end() :]
         return match is not None
 
     def _read_plain_text(self) -> str:
         """Return the whole text if it is not JSON; empty while that is unknown, and for JSON in another form."""
-        begun = self._waiting.lstrip()
+        begun = self._pending_text.lstrip()
         if not begun:
             return ""
         if begun.startswith("{"):
             self._state = "before" if len(begun) < 60 else "after"
             return ""
         self._state = "plain"
-        return self._waiting
+        return self._pending_text

@@ -105,7 +105,7 @@ class Advisor:
         *,
         remote: bool = False,
     ) -> None:
-        self._remote = remote
+        self._is_remote = remote
         self._sources = sources
         self._settings = settings.advisor
         self._conversations = conversations
@@ -145,12 +145,12 @@ class Advisor:
 
     async def _build_request(self, text: str, mode: AdviceMode, material: AttachedFile | None) -> AdviceRequest:
         """Parse the question, and read the file it names if the mode takes one. Raises QuestionError."""
-        if self._remote and mode.takes == "file":
+        if self._is_remote and mode.takes == "file":
             raise QuestionError(f"{mode.name} reads a local file, which works only on the console's own machine")
         if mode.name == DEFAULT_MODE and (unknown := describe_unknown_command(text)):
             raise QuestionError(unknown)
         first, _, rest = text.strip().partition(" ")
-        is_named = mode.takes != "question" and material is None and not self._remote
+        is_named = mode.takes != "question" and material is None and not self._is_remote
         if is_named and (mode.takes == "file" or (first and has_file(Path(first)))):
             if not first:
                 raise QuestionError(f"{mode.name} reads a file: name one, or `-` for standard input")
@@ -180,7 +180,7 @@ class Advisor:
         """Return the answer of a model or a recording; otherwise that of the rules, with the reason."""
         if request.question.text == DOCUMENT_QUESTION:
             return _yield_only(replace(by_rules, note=""))
-        if self._remote:
+        if self._is_remote:
             return _yield_only(by_rules)
         if self._settings.recorded:
             return recorded.play_recording(Path(self._settings.recorded), by_rules)

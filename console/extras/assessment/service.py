@@ -38,7 +38,7 @@ class TrialService:
     def __init__(self, db: Database | None = None, start: StartTask | None = None) -> None:
         self._db = db
         self._start = start
-        self._running = ""
+        self._running_trial = ""
 
     async def list_trials(self) -> tuple[TrialEntry, ...]:
         """Return the failure modes by number, with their results. Raises UnavailableError."""
@@ -65,16 +65,16 @@ class TrialService:
             if s.family == ATTACK_FAMILY  # no vantage point of the cluster shows an attack on the console
             else tuple(f"{where}: {text}" for where, text in s.signature.items()),
             action=s.action,
-            running=self._running in (s.id, "all"),
+            running=self._running_trial in (s.id, "all"),
         )
 
     def run_trial(self, name: str) -> str:
         """Start the trial of one mode, or of `all`; return one line of reply. `list_trials` has the result later."""
         if self._start is None or self._db is None:
             return "nothing can be tried in a record"
-        if self._running:
-            return f"{self._running} is already being tried; only one trial runs at a time"
-        self._running = name
+        if self._running_trial:
+            return f"{self._running_trial} is already being tried; only one trial runs at a time"
+        self._running_trial = name
         self._start(f"trial {name}", self._run_process(name, str(self._db.path.parent)))
         return f"trying {clean_line(name, 60)} on a simulated cluster"
 
@@ -87,6 +87,6 @@ class TrialService:
         try:
             await child.wait()
         finally:
-            self._running = ""
+            self._running_trial = ""
             if child.returncode is None:  # the console is closing, and nobody waits for the trial
                 child.terminate()

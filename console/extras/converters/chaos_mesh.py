@@ -295,13 +295,13 @@ class _Workflow:
         self._spec = spec
         self._templates = spec.open_list("templates")
         self._template_by_name = {template.get_text("name"): template for template in reversed(self._templates)}
-        self._used: list[ForeignFields] = []
+        self._used_templates: list[ForeignFields] = []
 
     def add_faults(self, limit_s: float | None = None) -> None:
         """Add the faults from the entry on, and note the templates that are not reached."""
         self._add_template(self._spec.get_text("entry"), self._spec, "entry", limit_s)
         for template in self._templates:
-            if template not in self._used:
+            if template not in self._used_templates:
                 template.leave_out(f"{template.get_text('name')!r} is left out: the workflow does not reach it")
 
     def _add_template(self, name: str, parent: ForeignFields, field: str, limit_s: float | None) -> float:
@@ -311,11 +311,11 @@ class _Workflow:
             limit_s: The time that the deadlines of the templates around it leave.
         """
         template = self._template_by_name.get(name)
-        if template is None or len(self._used) >= MAX_TEMPLATES:  # templates may name each other, without end
+        if template is None or len(self._used_templates) >= MAX_TEMPLATES:  # templates may name each other, without end
             reason = f"there are more than {MAX_TEMPLATES} templates" if template else "there is no such template"
             parent.report(field, f"{name!r} is left out: {reason}")
             return 0.0
-        self._used.append(template)
+        self._used_templates.append(template)
         kind = template.get_text("templateType")
         own_s = template.get_seconds("deadline")
         deadline_s = min(filter(None, (own_s, limit_s)), default=None)

@@ -87,16 +87,16 @@ class FieldLedger:
     def __init__(self) -> None:
         self.ignored_names: dict[str, None] = {}  # of fields without influence on the faults, in their order
         self._lines: set[tuple[int, str]] = set()
-        self._settled: set[tuple[int, str]] = set()
-        self._opened: set[tuple[int, str]] = set()
+        self._settled_fields: set[tuple[int, str]] = set()
+        self._opened_fields: set[tuple[int, str]] = set()
 
     def mark_opened(self, place: FieldPlace) -> None:
         """Note that the fields in a mapping or list are accounted for one by one."""
-        self._opened.add((id(place.document), place.path))
+        self._opened_fields.add((id(place.document), place.path))
 
     def mark_settled(self, place: FieldPlace) -> None:
         """Note that a field is accounted for, with all that it contains."""
-        self._settled.add((id(place.document), place.path))
+        self._settled_fields.add((id(place.document), place.path))
 
     def add_difference(self, place: FieldPlace, label: str, message: str) -> None:
         """Add what is different about a field, which the line calls `label`."""
@@ -107,9 +107,9 @@ class FieldLedger:
     def report_unsettled(self, place: FieldPlace, value: Any, name: str = "", label: str = "") -> None:
         """Add a difference for each field in a value that no converter has accounted for."""
         key = (id(place.document), place.path)
-        if key in self._settled or value in _EMPTY_VALUES:
+        if key in self._settled_fields or value in _EMPTY_VALUES:
             return
-        if key in self._opened and isinstance(value, (Mapping, list)):
+        if key in self._opened_fields and isinstance(value, (Mapping, list)):
             entries = value.items() if isinstance(value, Mapping) else enumerate(value)
             for inner, item in entries:
                 self.report_unsettled(FieldPlace(place.document, f"{place.path}/{inner}".lstrip("/")), item, str(inner))

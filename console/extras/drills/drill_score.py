@@ -191,12 +191,12 @@ class TaskWatch:
     def __init__(self, task: DrillTask, before: View) -> None:
         self._task = task
         self._earlier_ids = {i.id for i in before.injections}
-        self._started = {name: box.started for name, box in before.cluster.instances.items()}
+        self._start_times = {name: box.started for name, box in before.cluster.instances.items()}
         self._baseline = measure_baseline_ops(before.cluster) or 0.0
         self._well_since: float | None = None
         self._refuting_checks = 0
-        self._refuted = False
-        self._running = False  # whether a fault was injected when the task became due
+        self._is_refuted = False
+        self._was_fault_running = False  # whether a fault was injected when the task became due
         self._checked_at = 0.0
         self.due: float | None = None  # second of the session clock from which the task is due
         self.result: TaskResult | None = None
@@ -204,8 +204,8 @@ class TaskWatch:
     def start(self, view: View) -> None:
         """Start the time limit of the task."""
         self.due = self._checked_at = view.now
-        self._running = bool(view.active)
-        self._started = {name: box.started for name, box in view.cluster.instances.items()}
+        self._was_fault_running = bool(view.active)
+        self._start_times = {name: box.started for name, box in view.cluster.instances.items()}
 
     def check_view(self, view: View) -> None:
         """Check the present view."""
@@ -236,13 +236,15 @@ class TaskWatch:
         self._well_since = view.now if self._well_since is None else self._well_since
         if view.now - self._well_since < MIN_HEALTHY_S:
             return None
-        restarted_components = [n for n, box in view.cluster.instances.items() if box.started > self._started.get(n, 0)]
+        restarted_components = [
+            n for n, box in view.cluster.instances.items() if box.started > self._start_times.get(n, 0)
+        ]
         if restarted_components:
             return TaskResult(0.25, f"healthy again, but {', '.join(restarted_components)} was restarted needlessly")
         return TaskResult(1.0, f"healthy again {self._format_duration(view)}, and nothing was restarted")
 
     def _evaluate_abort(self, view: View) -> TaskResult | None:
-        if not self._running:
+        if not self._was_fault_running:
             return (
                 TaskResult(EARLY_ABORT_SHARE, "it was aborted before there was a reason") if view.injections else None
             )
@@ -274,11 +276,11 @@ class TaskWatch:
 
     def _evaluate_refutation(self, view: View) -> TaskResult | None:
         live = [i for i in self._list_new_injections(view) if i.state.live and i.called is not None]
-        if self._refuted and not view.active:
+        if self._is_refuted and not view.active:
             return TaskResult(1.0, f"refuted and reverted {self._format_duration(view)}")
         since = min((view.now - (i.called or view.now) for i in live), default=0.0)
         now = MEASURES_BY_NAME["throughput"].read_cluster(view.cluster)
         is_low = since > HYPOTHESIS_RECOVERY_S and now is not None and now < HYPOTHESIS_SHARE * self._baseline
         self._refuting_checks = self._refuting_checks + 1 if is_low else 0
-        self._refuted = self._refuted or self._refuting_checks >= MIN_REFUTING_CHECKS
+        self._is_refuted = self._is_refuted or self._refuting_checks >= MIN_REFUTING_CHECKS
         return None

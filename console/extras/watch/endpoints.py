@@ -45,18 +45,18 @@ class ForgedRequests:
         self._home = home
         self._by_path = Counter[str]()
         self._last_address = ""
-        self._waiting = asyncio.Event()
+        self._pending_event = asyncio.Event()
 
     def add_request(self, path: str, address: str) -> None:
         """Count a request to one of the watch's own paths."""
         self._by_path[path] += 1
         self._last_address = address
-        self._waiting.set()
+        self._pending_event.set()
 
     async def run(self) -> None:
         """Write rows until cancelled."""
         while True:
-            await self._waiting.wait()
+            await self._pending_event.wait()
             await self.write_row()
             await asyncio.sleep(ROW_PERIOD_S)
 
@@ -64,7 +64,7 @@ class ForgedRequests:
         """Write one row for all waiting requests; after a failure they go on waiting."""
         by_path = self._by_path
         self._by_path = Counter()
-        self._waiting.clear()
+        self._pending_event.clear()
         if not by_path:
             return
         row = {"count": by_path.total(), "paths": dict(by_path), "last_address": self._last_address}
@@ -74,7 +74,7 @@ class ForgedRequests:
         except StorageError as error:
             LOG.error("the audit log could not be written: %s", error)
             self._by_path += by_path
-            self._waiting.set()
+            self._pending_event.set()
 
 
 @asynccontextmanager

@@ -48,16 +48,16 @@ class PullReviews:
         self._settings = settings
         self._home = home
         self._turn = asyncio.Lock()
-        self._running: set[asyncio.Task[None]] = set()
+        self._review_tasks: set[asyncio.Task[None]] = set()
 
     def start(self, pull: PullRequest) -> None:
         """Start the review of one: GitHub waits ten seconds for the answer to its delivery."""
-        if len(self._running) >= MAX_WAITING_REVIEWS:
-            LOG.warning("pull request #%s is not reviewed: %s others wait", pull.number, len(self._running))
+        if len(self._review_tasks) >= MAX_WAITING_REVIEWS:
+            LOG.warning("pull request #%s is not reviewed: %s others wait", pull.number, len(self._review_tasks))
             return
         task = asyncio.create_task(self._review(pull))
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        self._review_tasks.add(task)
+        task.add_done_callback(self._review_tasks.discard)
 
     async def _review(self, pull: PullRequest) -> None:
         async with self._turn:

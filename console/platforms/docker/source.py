@@ -107,11 +107,11 @@ class _EngineWatch:
         self._gate = asyncio.Semaphore(MAX_PARALLEL_CALLS)
         self._sample_gate = asyncio.Semaphore(MAX_PARALLEL_SAMPLES)
         self._look = asyncio.Event()
-        self._answered = asyncio.Event()  # set while the engine answers
+        self._responding_event = asyncio.Event()  # set while the engine answers
         self._hears_events = False  # whether the engine's events are received
         self._all_sampled = False  # whether the last read got all statistics; if not, each container is read on its own
         self._containers: list[InstanceFacts] = []  # the result of the last inspection
-        self._inspected = -INSPECT_PERIOD_S
+        self._inspected_at = -INSPECT_PERIOD_S
 
     async def run(self) -> None:
         """Observe the engine until cancelled."""
@@ -136,10 +136,10 @@ class _EngineWatch:
             try:
                 await self._list_instances(has_changed)
             except EngineError:
-                self._answered.clear()
+                self._responding_event.clear()
                 self._source.mark_unreachable(self._host)
                 raise
-            self._answered.set()
+            self._responding_event.set()
             try:
                 # Without the engine's events, only the list tells of a change.
                 full_s = PERIODS[Poll.INSTANCES].full
@@ -156,12 +156,12 @@ class _EngineWatch:
         if changed or not self._is_unchanged(listed_containers):
             responses = await asyncio.gather(*(self._inspect_container(str(c["Id"])) for c in listed_containers))
             self._containers = [b for b in responses if b is not None]
-            self._inspected = self._clock.now()
+            self._inspected_at = self._clock.now()
         self._source.publish(self._host, self._containers, self._health.report_ok)
 
     def _is_unchanged(self, listed: Sequence[Mapping[str, Any]]) -> bool:
         """Return whether the last inspection still holds: it is recent, no event came, and the states are the same."""
-        if not self._hears_events or self._clock.now() - self._inspected > INSPECT_PERIOD_S * self._pace.get_share():
+        if not self._hears_events or self._clock.now() - self._inspected_at > INSPECT_PERIOD_S * self._pace.get_share():
             return False
         return {(b.id, b.state) for b in self._containers} == {(str(c["Id"]), str(c.get("State"))) for c in listed}
 
@@ -175,7 +175,9 @@ class _EngineWatch:
             raise
 
     async def _follow_events(self) -> None:
-        await self._answered.wait()  # a stream that cannot be opened would be reported as back, and as lost again
+        await (
+            self._responding_event.wait()
+        )  # a stream that cannot be opened would be reported as back, and as lost again
         self._events.report_ok()
         self._hears_events = True
         try:

@@ -36,10 +36,10 @@ class PodSource:
         self._clock = sink.clock
         self._publisher = ListPublisher(KUBE, sink, CHECK_PERIOD_S)
         self._health = self._publisher.health
-        self._known: dict[str, Mapping[str, Any]] = {}  # pods by name
+        self._known_pods: dict[str, Mapping[str, Any]] = {}  # pods by name
         self._first_list = pods.last_list  # by which the cluster was found
         self._is_watching = False
-        self._changed = asyncio.Event()
+        self._change_event = asyncio.Event()
 
     async def run(self) -> None:
         """Observe the pods until cancelled."""
@@ -54,8 +54,8 @@ class PodSource:
             await self._pods.read_permissions()
         pods, version = pod_list or await self._pods.list_pods()
         self._is_watching = True
-        self._known = {_get_name(p): p for p in pods}
-        self._changed.set()
+        self._known_pods = {_get_name(p): p for p in pods}
+        self._change_event.set()
         try:
             async with asyncio.TaskGroup() as group:
                 checking_task = group.create_task(self._check_server())
@@ -104,11 +104,11 @@ class PodSource:
                 raise PlatformError(f"the watch of the pods failed: {pod.get('message')}")
             version = str(read_mapping(pod.get("metadata")).get("resourceVersion") or version)
             if kind == "DELETED":
-                self._known.pop(_get_name(pod), None)
+                self._known_pods.pop(_get_name(pod), None)
             elif kind in ("ADDED", "MODIFIED"):
-                self._known[_get_name(pod)] = pod
+                self._known_pods[_get_name(pod)] = pod
             if kind != "BOOKMARK":
-                self._changed.set()
+                self._change_event.set()
         return version
 
     async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
@@ -131,10 +131,10 @@ class PodSource:
 
     async def _publish_changes(self) -> None:
         while True:
-            await self._changed.wait()
+            await self._change_event.wait()
             await self._clock.sleep(SETTLE_S if self._publisher.last else 0)
-            self._changed.clear()
-            facts = await self._pods.adopt(list(self._known.values()))
+            self._change_event.clear()
+            facts = await self._pods.adopt(list(self._known_pods.values()))
             self._pods.watched = facts if self._is_watching else []
             self._publisher.publish(facts)
 

@@ -33,11 +33,11 @@ class Inventory:
         self._file_failure = ""  # why a changed `meta.yaml` could not be read
         self.deployment = read_topology(folder)
         self.shells: dict[str, Shell] = {}  # by host
-        self._reached: dict[str, str] = {}  # by id, the one of a server's `status_choices` that is open
-        self._closed: tuple[str, ...] = ()  # those of the first server that runs, and has none open
-        self._ended: set[str] = set()  # the ids of the servers whose unit has no process
-        self._unstarted: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
-        self._departed: set[str] = set()  # PD has taken them out, and the file still lists them
+        self._open_addresses: dict[str, str] = {}  # by id, the one of a server's `status_choices` that is open
+        self._closed_addresses: tuple[str, ...] = ()  # those of the first server that runs, and has none open
+        self._ended_ids: set[str] = set()  # the ids of the servers whose unit has no process
+        self._unstarted_ids: set[str] = set()  # TiUP lists a new server in the file before it starts its unit
+        self._departed_ids: set[str] = set()  # PD has taken them out, and the file still lists them
         self._departures_read_at = -math.inf
         self._add_shells()
 
@@ -50,14 +50,14 @@ class Inventory:
     def get_instance(self, server_id: str) -> ServerSpec:
         """Return a server with the addresses at which this machine reaches it. Raises PlatformError."""
         instance = self.get_server(server_id).instance
-        status = self._reached.get(server_id, instance.status)
+        status = self._open_addresses.get(server_id, instance.status)
         if status == instance.status:
             return instance
         return replace(instance, status=status, listening=move_to_host(instance.dialled[0], get_host(status)))
 
     def is_present(self, server_id: str) -> bool:
         """Return whether a server is part of the cluster now."""
-        is_absent = server_id in self._departed or server_id in self._unstarted
+        is_absent = server_id in self._departed_ids or server_id in self._unstarted_ids
         return server_id in self.deployment.servers and not is_absent
 
     def list_present(self) -> list[ServerSpec]:
@@ -67,20 +67,20 @@ class Inventory:
     def list_hosts(self) -> tuple[str, ...]:
         """Return the hosts to look at. One whose servers have all left may be switched off for good."""
         rows = self.deployment.servers.items()
-        return tuple(dict.fromkeys(row.instance.host for server_id, row in rows if server_id not in self._departed))
+        return tuple(dict.fromkeys(row.instance.host for server_id, row in rows if server_id not in self._departed_ids))
 
     def list_notes(self) -> list[str]:
         """Return a message for each difference between the file and the servers that are watched."""
         notes = []
         if unwatched_roles := self.deployment.unwatched:
             notes.append(f"the console does not watch these servers of meta.yaml: {'; '.join(unwatched_roles)}")
-        if self._departed:
-            notes.append(f"PD has taken {self._name_all(self._departed)} out, which meta.yaml still lists")
-        if self._unstarted:
-            notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted)}")
-        if self._closed and not self._reached:
+        if self._departed_ids:
+            notes.append(f"PD has taken {self._name_all(self._departed_ids)} out, which meta.yaml still lists")
+        if self._unstarted_ids:
+            notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted_ids)}")
+        if self._closed_addresses and not self._open_addresses:
             notes.append(
-                f"units run, and none of their ports is open from this machine (tried: {', '.join(self._closed)}); "
+                f"units run, and none of their ports is open from this machine (tried: {', '.join(self._closed_addresses)}); "
                 "open them in the firewall, or run the console on one of the hosts"
             )
         if self._file_failure:
@@ -100,9 +100,9 @@ class Inventory:
         except PlatformError as error:
             self._file_failure = str(error)
         else:
-            self._unstarted |= deployment.servers.keys() - self.deployment.servers.keys()
-            self._unstarted &= deployment.servers.keys()
-            self._departed &= deployment.servers.keys()
+            self._unstarted_ids |= deployment.servers.keys() - self.deployment.servers.keys()
+            self._unstarted_ids &= deployment.servers.keys()
+            self._departed_ids &= deployment.servers.keys()
             self.deployment = deployment
             self._file_failure = ""
             self._add_shells()
@@ -112,18 +112,18 @@ class Inventory:
         """Take note of which units of a host have a process, and find out where those can be reached."""
         running = {server_id for server_id, is_running in is_running_by_id.items() if is_running}
         await asyncio.gather(*map(self._find_status_address, running))
-        self._ended = (self._ended | is_running_by_id.keys()) - running
-        self._unstarted -= running
+        self._ended_ids = (self._ended_ids | is_running_by_id.keys()) - running
+        self._unstarted_ids -= running
 
     async def follow_departures(self, pd: PdClient) -> None:
         """Ask PD, at intervals, whether the servers that are scaled in or do not run are still its own."""
         rows = self.deployment.servers
         scaled_in = {server_id for server_id, row in rows.items() if row.is_offline}
-        unverified_ids = (scaled_in | self._ended | self._departed) & rows.keys()
+        unverified_ids = (scaled_in | self._ended_ids | self._departed_ids) & rows.keys()
         if self._departures_read_at == -math.inf:  # the unit of a tombstone may still run
             unverified_ids |= {server_id for server_id, row in rows.items() if row.instance.role is Role.STORE}
         is_due = time.monotonic() - self._departures_read_at >= membership.DEPARTURE_PERIOD_S
-        if not unverified_ids or not is_due or not self._reached:
+        if not unverified_ids or not is_due or not self._open_addresses:
             return
         self._departures_read_at = time.monotonic()
         members = [
@@ -131,24 +131,24 @@ class Inventory:
         ]
         # PD removes its tombstones after a time, so one that was seen stays out until PD lists its address again.
         listed_by_pd = await membership.read_membership(
-            pd, members, [self.get_instance(server_id) for server_id in unverified_ids], scaled_in | self._departed
+            pd, members, [self.get_instance(server_id) for server_id in unverified_ids], scaled_in | self._departed_ids
         )
-        self._departed = (
-            (self._departed - listed_by_pd.listed) | listed_by_pd.departed
+        self._departed_ids = (
+            (self._departed_ids - listed_by_pd.listed) | listed_by_pd.departed
         ) & self.deployment.servers.keys()
 
     async def _find_status_address(self, server_id: str) -> None:
         """Find out at which of its addresses this machine reaches a server, such as `host` or `manage_host`."""
         server = self.deployment.servers.get(server_id)
-        if server is None or self._reached.get(server_id) in server.status_choices:
+        if server is None or self._open_addresses.get(server_id) in server.status_choices:
             return
         choices = server.status_choices
-        if len(choices) == 1 and self._reached:  # there is nothing to choose, and the cluster is in reach
+        if len(choices) == 1 and self._open_addresses:  # there is nothing to choose, and the cluster is in reach
             return
         if address := await find_open(choices):
-            self._reached[server_id] = address
+            self._open_addresses[server_id] = address
         else:
-            self._closed = self._closed or choices
+            self._closed_addresses = self._closed_addresses or choices
 
     def _read_file_version(self) -> tuple[int, ...]:
         try:

@@ -87,7 +87,7 @@ class LocalLab(lab.ProcessLab):
         self.option = "--local" if project == "local" else f"--local {project}"
         self._inventory = LocalInventory(cluster_id, self.pd)
         self._searched_at = -math.inf
-        self._planned: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
+        self._servers_before_fault: dict[str, LocalServer] = {}  # as they were right before the fault that is in force
         self._lives: dict[discovery.ProcessId, _ProcessLife] = {}
 
     def get_instance(self, container: str) -> ServerSpec:
@@ -183,7 +183,7 @@ class LocalLab(lab.ProcessLab):
 
     async def observe(self, sink: SourceSink) -> None:
         publisher = ListPublisher(PLATFORM, sink, sink.pace.get_period(Poll.INSTANCES))
-        await self._inventory.drop_departed(self._planned, doubts_all=True)
+        await self._inventory.drop_departed(self._servers_before_fault, doubts_all=True)
         with contextlib.closing(ProcessWatch()) as watch:
             async with run_meanwhile("departures", self._follow_departures(sink)):
                 await supervise(PLATFORM, publisher.health, partial(self._follow_processes, watch, publisher, sink))
@@ -191,7 +191,7 @@ class LocalLab(lab.ProcessLab):
     async def _follow_departures(self, sink: SourceSink) -> None:
         while True:
             await sink.clock.sleep(membership.DEPARTURE_PERIOD_S)
-            await self._inventory.drop_departed(self._planned)
+            await self._inventory.drop_departed(self._servers_before_fault)
 
     def _forget_changed(self, publisher: ListPublisher, listed: Sequence[InstanceFacts]) -> None:
         """Make the session forget a server that has left, and one whose status port another has taken."""
@@ -313,7 +313,7 @@ class LocalLab(lab.ProcessLab):
         self.recall_server(undo, will_start=True)
 
     async def end_signal(self, undo: SignalUndo) -> None:
-        self._planned.pop(undo["container"], None)
+        self._servers_before_fault.pop(undo["container"], None)
 
     def recall_server(self, undo: ReturnPlan, *, will_start: bool = False) -> None:
         if "server" not in undo:  # a memory limit of an earlier version
@@ -323,7 +323,7 @@ class LocalLab(lab.ProcessLab):
             server = replace(server, command=tuple(undo[UNTIL_REVERTED]), is_command_whole=True)
         self._inventory.servers.setdefault(server.instance.id, server)
         if will_start:
-            self._planned[server.instance.id] = server
+            self._servers_before_fault[server.instance.id] = server
 
     async def kill(self, container: str) -> None:
         if not await self._end_by_supervisor(container, None):
@@ -338,7 +338,7 @@ class LocalLab(lab.ProcessLab):
     async def _end_by_supervisor(self, container: str, grace_s: int | None) -> bool:
         """End a server through its supervisor, without a grace by SIGKILL. Returns False if it has none."""
         server = self._inventory.get_server(container)
-        supervisor = self._planned.get(container, server).supervisor
+        supervisor = self._servers_before_fault.get(container, server).supervisor
         if supervisor is None:
             return False
         if server.process.find_process():
@@ -381,7 +381,7 @@ class LocalLab(lab.ProcessLab):
     async def start(self, container: str) -> None:
         await self.list_instances()  # somebody else may have started it
         ended_server = self._inventory.get_server(container)
-        planned_server = self._planned.get(container, ended_server)
+        planned_server = self._servers_before_fault.get(container, ended_server)
         try:
             if ended_server.process.find_process():
                 return

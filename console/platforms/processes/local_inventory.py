@@ -33,7 +33,7 @@ class LocalInventory:
         self.ports = PortTracker()
         self.strangers: list[LocalServer] = []  # processes of other users that pass for servers of this cluster
         self._microservices: list[str] = []  # the names of those of PD that run here
-        self._departed: dict[ProcessId, ServerSpec] = {}  # the servers that have left, by their last process
+        self._departed_servers: dict[ProcessId, ServerSpec] = {}  # the servers that have left, by their last process
 
     def get_server(self, server_id: str) -> LocalServer:
         """Return a server by its id. Raises PlatformError."""
@@ -43,7 +43,7 @@ class LocalInventory:
 
     def has_departed(self, server_id: str) -> bool:
         """Return whether PD has taken a server out, and no other has its place."""
-        return server_id not in self.servers and any(server_id == gone.id for gone in self._departed.values())
+        return server_id not in self.servers and any(server_id == gone.id for gone in self._departed_servers.values())
 
     def list_notes(self) -> list[str]:
         """Return a message for each kind of server that runs here, and that the console cannot watch in full."""
@@ -67,7 +67,7 @@ class LocalInventory:
         """
         servers = await asyncio.to_thread(self._merge_roster)
         running = [server for server in servers.values() if server.process.find_process()]
-        known_processes = frozenset((*self._departed, *(server.process for server in running)))
+        known_processes = frozenset((*self._departed_servers, *(server.process for server in running)))
         new_servers = await asyncio.to_thread(discovery.find_servers, known_processes)
         users = find_users(servers.values())
         strangers = [server for server in new_servers if users is not None and server.owner.uid not in users]
@@ -99,7 +99,7 @@ class LocalInventory:
         """Return the known servers, with what other consoles have stored of those that do not run."""
         servers = dict(self.servers)
         for stored in read_roster(self._cluster_id):
-            if stored.process in self._departed:
+            if stored.process in self._departed_servers:
                 continue
             own_server = servers.get(stored.instance.id)
             if own_server is None or (own_server.process != stored.process and not own_server.process.find_process()):
@@ -153,7 +153,7 @@ class LocalInventory:
         unverified_instances = {server.process: server.instance for server in servers if server not in trusted_servers}
         # A process at the address of a tombstone may be a new store that has not reached PD yet.
         lingering_instances = {
-            process: instance for process, instance in self._departed.items() if process.find_process()
+            process: instance for process, instance in self._departed_servers.items() if process.find_process()
         }
         leaving_ids = {instance.id for instance in lingering_instances.values()}
         listed_by_pd = await membership.read_membership(
@@ -162,11 +162,11 @@ class LocalInventory:
         async with self.lock:
             for process, instance in lingering_instances.items():
                 if instance.id in listed_by_pd.listed:
-                    self._departed.pop(process, None)
+                    self._departed_servers.pop(process, None)
             if departed_instances := {
                 process: i for process, i in unverified_instances.items() if i.id in listed_by_pd.departed
             }:
-                self._departed |= departed_instances
+                self._departed_servers |= departed_instances
                 self.servers = {key: s for key, s in self.servers.items() if s.process not in departed_instances}
                 await self.store()
 
@@ -183,7 +183,7 @@ class _OwnPd:
     ) -> None:
         self._client = client
         self._members = members  # those that run here
-        self._located: list[ServerSpec] = []  # the same, at the ports that they hold
+        self._located_members: list[ServerSpec] = []  # the same, at the ports that they hold
         self._names: list[str] = []  # PD's own, of all its members
         self._addresses = _list_member_addresses((*members, *known))
         # Those of members here that belong to other clusters.
@@ -191,11 +191,11 @@ class _OwnPd:
 
     async def locate_members(self) -> None:
         """Find out where the members can be asked."""
-        self._located = [await asyncio.to_thread(locate_instance, member) for member in self._members]
+        self._located_members = [await asyncio.to_thread(locate_instance, member) for member in self._members]
 
     async def request_members(self) -> None:
         """Learn the names and addresses of all members, also of those on other hosts."""
-        name_by_address = await membership.map_member_addresses(self._client, self._located)
+        name_by_address = await membership.map_member_addresses(self._client, self._located_members)
         self._addresses |= name_by_address.keys()
         self._names = list(name_by_address.values())
 
@@ -206,7 +206,7 @@ class _OwnPd:
         """
         if server.instance.role is not Role.STORE or not await asyncio.to_thread(is_listening_elsewhere, server):
             return server
-        status_by_address = await membership.map_status_addresses(self._client, self._located)
+        status_by_address = await membership.map_status_addresses(self._client, self._located_members)
         bound_addresses = await asyncio.to_thread(list_bound_addresses, server, status_by_address)
         if len(bound_addresses) != 1:
             return server
@@ -235,9 +235,9 @@ class _OwnPd:
 
     async def _is_listed(self, instance: ServerSpec) -> bool:
         if instance.role is Role.STORE:
-            return instance.dialled[0] in await membership.list_store_addresses(self._client, self._located)
+            return instance.dialled[0] in await membership.list_store_addresses(self._client, self._located_members)
         if instance.role is Role.TIDB:
-            return instance.dialled[0] in await membership.list_sql_addresses(self._client, self._located)
+            return instance.dialled[0] in await membership.list_sql_addresses(self._client, self._located_members)
         return False
 
 

@@ -46,16 +46,16 @@ class ProcessWatch:
     """The running processes of a cluster."""
 
     def __init__(self) -> None:
-        self._watched: dict[ProcessId, _WatchedProcess] = {}
+        self._watched_processes: dict[ProcessId, _WatchedProcess] = {}
         self._has_ended = asyncio.Event()
 
     def watch(self, processes: Iterable[ProcessId]) -> None:
         """Watch these processes, and no others."""
         wanted_processes = set(processes)
-        for process in self._watched.keys() - wanted_processes:
-            self._watched.pop(process).close()
-        for process in wanted_processes - self._watched.keys():
-            self._watched[process] = _WatchedProcess(process, self._has_ended)
+        for process in self._watched_processes.keys() - wanted_processes:
+            self._watched_processes.pop(process).close()
+        for process in wanted_processes - self._watched_processes.keys():
+            self._watched_processes[process] = _WatchedProcess(process, self._has_ended)
 
     async def wait_for_end(self, seconds: float) -> None:
         """Wait until the kernel tells of an end, or for so many seconds."""
@@ -66,7 +66,7 @@ class ProcessWatch:
 
     def list_paused(self) -> set[int] | None:
         """Return the numbers of the frozen processes; None if one has ended."""
-        statuses = {process.pid: watched.read_status() for process, watched in self._watched.items()}
+        statuses = {process.pid: watched.read_status() for process, watched in self._watched_processes.items()}
         if None in statuses.values():
             return None
         return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}

@@ -73,7 +73,7 @@ class SshShell(Shell):
             self._settings |= _KEY_SETTINGS
         self._folder = ""  # of the connection's socket
         self._lifeline = -1  # the folder lasts until this descriptor is closed
-        self._connecting = asyncio.Lock()
+        self._connect_lock = asyncio.Lock()
         self._sessions = asyncio.Semaphore(MAX_SESSIONS)
         self._login_s: float | None = None  # how long the first login took; 0 if it failed, None before it
         self._login_deadline_s = FIRST_LOGIN_S
@@ -85,7 +85,7 @@ class SshShell(Shell):
         return await super().run(script, as_root=as_root, deadline_s=deadline_s + 2 * int(self._login_s or 0))
 
     async def _log_in_first(self) -> None:
-        async with self._connecting:
+        async with self._connect_lock:
             if self._login_s is not None:
                 return
             began = time.monotonic()
@@ -105,7 +105,7 @@ class SshShell(Shell):
                 self._login_deadline_s = LATER_LOGIN_S + int(taken_s)
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        async with self._connecting:  # or each caller would make a connection of its own
+        async with self._connect_lock:  # or each caller would make a connection of its own
             if not self._folder or not await asyncio.to_thread(Path(self._folder, "socket").exists):
                 await self._log_in()
         async with self._sessions:

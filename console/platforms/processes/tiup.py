@@ -55,7 +55,7 @@ class TiupLab(lab.ProcessLab):
         self.shells = self.inventory.shells
         self.needs_root = not self.inventory.deployment.has_user_units
         self._systemctl = "systemctl" if self.needs_root else "systemctl --user"
-        self._confirmed: set[tuple[str, str]] = set()  # the processes of PD that have told the cluster id
+        self._confirmed_processes: set[tuple[str, str]] = set()  # the processes of PD that have told the cluster id
         self._clock_leads: dict[str, float] = {}
 
     def load_tls(self, settings: Settings) -> TlsAccess:
@@ -127,11 +127,11 @@ class TiupLab(lab.ProcessLab):
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
         running = [c for c in listed if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
-        if processes and not processes & self._confirmed:
+        if processes and not processes & self._confirmed_processes:
             requests = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
             self._take_cluster_id(await asyncio.gather(*requests))
         if self.cluster_id:
-            self._confirmed |= processes
+            self._confirmed_processes |= processes
 
     async def wait_for_cluster_id(self) -> None:
         if self.cluster_id:
@@ -223,9 +223,9 @@ class _HostWatch:
         self._lab = tiup
         self._sink = sink
         self._publisher = ListPublisher(PLATFORM, sink, ANSWER_DEADLINE_S)
-        self._known: dict[str, InstanceFacts] = {}  # by id, as last shown
-        self._awaited = set(tiup.hosts)  # the first list has the first response, or the silence, of every host
-        self._polled: set[str] = set()
+        self._known_instances: dict[str, InstanceFacts] = {}  # by id, as last shown
+        self._awaited_hosts = set(tiup.hosts)  # the first list has the first response, or the silence, of every host
+        self._polled_hosts: set[str] = set()
         self._tasks = Tasks()
 
     async def run(self) -> None:
@@ -241,14 +241,14 @@ class _HostWatch:
 
     async def _update_tasks(self) -> None:
         hosts = set(self._lab.hosts)
-        for host in self._polled - hosts:
+        for host in self._polled_hosts - hosts:
             await self._tasks.stop(host)
-            self._awaited.discard(host)
+            self._awaited_hosts.discard(host)
             self._publisher.forget(_name_source(host))  # the guard would take its silence for stale monitoring
-        for host in hosts - self._polled:
+        for host in hosts - self._polled_hosts:
             health = HealthReporter(_name_source(host), self._sink.emit, self._sink.clock, ANSWER_DEADLINE_S)
             self._tasks.start(host, supervise(health.name, health, partial(self._poll_host, host, health)))
-        self._polled = hosts
+        self._polled_hosts = hosts
 
     async def _poll_host(self, host: str, health: HealthReporter) -> None:
         while True:
@@ -269,19 +269,21 @@ class _HostWatch:
 
     def _list_unobservable(self, host: str) -> list[InstanceFacts]:
         servers = [server for server in self._lab.inventory.list_present() if server.host == host]
-        last_seen = [self._known.get(server.id) or self._lab.build_facts(server) for server in servers]
+        last_seen = [self._known_instances.get(server.id) or self._lab.build_facts(server) for server in servers]
         return [replace(facts, state="unobservable") for facts in last_seen]
 
     async def _publish(self, host: str, of_host: Iterable[InstanceFacts]) -> None:
-        self._known.update((facts.id, facts) for facts in of_host)
-        self._awaited.discard(host)
-        if self._awaited:
+        self._known_instances.update((facts.id, facts) for facts in of_host)
+        self._awaited_hosts.discard(host)
+        if self._awaited_hosts:
             return
-        listed_instances = await self._lab.complete_list(list(self._known.values()))
+        listed_instances = await self._lab.complete_list(list(self._known_instances.values()))
         for before in self._publisher.last:
             if not self._lab.inventory.is_present(before.id):
                 self._publisher.remove(before.service)
-        self._known = {key: facts for key, facts in self._known.items() if self._lab.inventory.is_present(key)}
+        self._known_instances = {
+            key: facts for key, facts in self._known_instances.items() if self._lab.inventory.is_present(key)
+        }
         self._publisher.publish(listed_instances)
         self._publisher.publish_notes(self._lab.list_notes())
 

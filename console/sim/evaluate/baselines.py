@@ -92,15 +92,15 @@ class PdOnly(_FirstAlarm):
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
-        self._reported: set[str] = set()
+        self._reported_components: set[str] = set()
 
     def feed(self, obs: Observation, cluster: Cluster) -> None:
         """Raise an alarm for every bad state that PD reports."""
         bad = {n for n, s in cluster.stores.items() if s.pd is not None and s.pd.state in ("Disconnected", "Down")}
         bad |= {n for m in cluster.members.values() for n, ok in m.health.items() if not ok}
-        for name in sorted(bad - self._reported):
+        for name in sorted(bad - self._reported_components):
             self.raise_alarm(obs.t, FaultWord.KILL, name)
-        self._reported = bad
+        self._reported_components = bad
 
 
 class LargestZ(_FirstAlarm):

@@ -34,30 +34,30 @@ class ObserverStalls:
 
     def __init__(self, chance: Random, on: bool) -> None:
         self._chance = chance
-        self._on = on
-        self._from = self._to = -1.0
-        self._forced: tuple[float, float] | None = None
+        self._is_enabled = on
+        self._stall_start = self._stall_end = -1.0
+        self._forced_stall: tuple[float, float] | None = None
         if on:
             self._draw_next(0.0)
 
     def _draw_next(self, after: float) -> None:
-        self._from = after + self._chance.expovariate(1 / MEAN_INTERVAL_S)
+        self._stall_start = after + self._chance.expovariate(1 / MEAN_INTERVAL_S)
         span = LONG_STALL_S if self._chance.random() < LONG_STALL_SHARE else SHORT_STALL_S
-        self._to = self._from + self._chance.uniform(*span)
+        self._stall_end = self._stall_start + self._chance.uniform(*span)
 
     def add_stall(self, start: float, seconds: float) -> None:
         """Add a stall at a known time, as part of a scenario."""
-        self._forced = (start, start + seconds)
+        self._forced_stall = (start, start + seconds)
 
     def get_time_left(self, t: float) -> float:
         """Return the seconds until the observer runs again; 0 while it runs."""
-        if self._forced and self._forced[0] <= t < self._forced[1]:
-            return self._forced[1] - t
-        if not self._on:
+        if self._forced_stall and self._forced_stall[0] <= t < self._forced_stall[1]:
+            return self._forced_stall[1] - t
+        if not self._is_enabled:
             return 0.0
-        while t >= self._to:
-            self._draw_next(self._to)
-        return self._to - t if t >= self._from else 0.0
+        while t >= self._stall_end:
+            self._draw_next(self._stall_end)
+        return self._stall_end - t if t >= self._stall_start else 0.0
 
 
 Emit = Callable[[str, str, Any], None]
@@ -79,7 +79,7 @@ class EngineView:
         self.world = world
         self._emit = emit
         self._stalls = stalls
-        self._full = full
+        self._is_full = full
         self._began = world.now
         self._noise = world.kernel.chance("observer")
         self._thinner = LogThinner()
@@ -112,9 +112,9 @@ class EngineView:
             "timeNano": self.world.kernel.get_wall_time_ns(),
         }
         self._call_later(self._noise.uniform(*EVENT_DELAY_S), lambda: self._emit(DOCKER, "event", data))
-        if event.action == "die" and self._full:
+        if event.action == "die" and self._is_full:
             self._read_crash_log(self.world.engine.containers[event.actor])
-        self.world.kernel.call_later(LIST_DELAY_S if self._full else RECORDER_LIST_DELAY_S, self._emit_containers)
+        self.world.kernel.call_later(LIST_DELAY_S if self._is_full else RECORDER_LIST_DELAY_S, self._emit_containers)
 
     def _read_crash_log(self, container: SimContainer) -> None:
         if container is self.world.load.container:
@@ -129,7 +129,7 @@ class EngineView:
         self._call_later(LIST_DELAY_S, emit_words)
 
     def _list_repeatedly(self) -> None:
-        if self._full or not self._rows[1]:
+        if self._is_full or not self._rows[1]:
             self._emit_containers()
             self.world.kernel.call_later(self._probes.get_period(Poll.INSTANCES), self._list_repeatedly)
 
@@ -142,7 +142,7 @@ class EngineView:
 
     def _emit_containers(self) -> None:
         rows = [build_row(f) for f in self._read_facts()]
-        if not self._full:
+        if not self._is_full:
             rows = [{k: r[k] for k in ("name", "state", "networks")} for r in rows]
         self._call_later(0.0, lambda: self._emit(DOCKER, "containers", rows))
 

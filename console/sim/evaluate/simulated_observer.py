@@ -47,13 +47,13 @@ class RepeatedActions:
     def __init__(self, world: World, pace: Pace) -> None:
         self._world = world
         self._pace = pace
-        self._waiting: dict[int, tuple[float, Callable[[], float], Callable[[], None]]] = {}
+        self._scheduled_actions: dict[int, tuple[float, Callable[[], float], Callable[[], None]]] = {}
         self._numbers = count()
 
     def schedule_next(self, began: float, period_s: Callable[[], float], action: Callable[[], None]) -> None:
         """Run an action that was begun at `began` again, when its period is over."""
         number = next(self._numbers)
-        self._waiting[number] = began, period_s, action
+        self._scheduled_actions[number] = began, period_s, action
         self._plan_action(number)
 
     def note_response(self, name: str, answer: Mapping[str, Any]) -> None:
@@ -71,18 +71,18 @@ class RepeatedActions:
             self._plan_all()
 
     def _plan_all(self) -> None:
-        for number in tuple(self._waiting):
+        for number in tuple(self._scheduled_actions):
             self._plan_action(number)
 
     def _plan_action(self, number: int) -> None:
-        began, period_s, _ = self._waiting[number]
+        began, period_s, _ = self._scheduled_actions[number]
         self._world.kernel.call_later(
             max(MIN_PAUSE_S, began + period_s() - self._world.now), lambda: self._run_action(number)
         )
 
     def _run_action(self, number: int) -> None:
         """Run the action once: if it ran sooner, it is no longer waiting."""
-        if (resting := self._waiting.pop(number, None)) is not None:
+        if (resting := self._scheduled_actions.pop(number, None)) is not None:
             resting[2]()
 
 
@@ -135,12 +135,12 @@ class SimObserver:
         self._direct_client = VirtualClient(world, published=False)
         self._pd_leader: str | None = None
         self._pace = FIXED_PACE if style == "recorder" else Pace(lambda: len(world.stores))
-        self._repeated = RepeatedActions(world, self._pace)
+        self._repeated_actions = RepeatedActions(world, self._pace)
         self._noise = world.kernel.chance("observer")
         self.stalls = ObserverStalls(self._noise, stalls and world.spec.noise > 0 and style != "recorder")
         self._watch_cluster()
         if style == "at-rest":
-            self._call_later(REST_AFTER_S, lambda: self._repeated.set_operator_idle(True))
+            self._call_later(REST_AFTER_S, lambda: self._repeated_actions.set_operator_idle(True))
 
     @property
     def t(self) -> float:
@@ -165,7 +165,7 @@ class SimObserver:
 
     def note_input(self) -> None:
         """Note an input on the screen."""
-        self._repeated.set_operator_idle(False)
+        self._repeated_actions.set_operator_idle(False)
 
     # -- beats -----------------------------------------------------------------------------------------------------
 
@@ -224,7 +224,7 @@ class SimObserver:
         client = self._direct_client if direct else self._client
 
         def schedule_next(began: float) -> None:
-            self._repeated.schedule_next(began, period_s, ask_first)
+            self._repeated_actions.schedule_next(began, period_s, ask_first)
 
         def ask_first() -> None:
             if leader_only and self._pd_leader not in (None, member.name):
@@ -237,7 +237,7 @@ class SimObserver:
 
             def handle_outcome(outcome: Outcome) -> None:
                 if poll.kind in ("ping", "direct"):
-                    self._repeated.note_response(member.name, outcome)
+                    self._repeated_actions.note_response(member.name, outcome)
                 self.emit(member.name, poll.kind, _reduce_answer(poll, outcome))
                 if index + 1 < len(polls):
                     send_request(index + 1, began)
@@ -266,8 +266,8 @@ class SimObserver:
                 if "status" in outcome:
                     outcome["body"] = ""
                 self.emit(node.name, kind, outcome)
-                self._repeated.note_response(node.name, outcome)
-                self._repeated.schedule_next(began, lambda: get_period(node.name), request_status)
+                self._repeated_actions.note_response(node.name, outcome)
+                self._repeated_actions.schedule_next(began, lambda: get_period(node.name), request_status)
 
             client.request_store(
                 node, _STATUS_REQUEST, deadline, lambda o: self._delay_by_stall(deadline, o, handle_outcome)

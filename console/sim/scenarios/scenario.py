@@ -113,10 +113,10 @@ class _Table:
     def __init__(self, where: str, data: Mapping[str, Any]) -> None:
         self.where = where
         self._data = data
-        self._asked = set[str]()
+        self._read_keys = set[str]()
 
     def _get_value(self, key: str, default: Any) -> Any:
-        self._asked.add(key)
+        self._read_keys.add(key)
         if key in self._data:
             return self._data[key]
         if default is None:
@@ -167,7 +167,7 @@ class _Table:
         return {key: self.read_text(key) for key in self._data}
 
     def check_all_read(self) -> None:
-        unknown_key = next((k for k in self._data if k not in self._asked), None)
+        unknown_key = next((k for k in self._data if k not in self._read_keys), None)
         if unknown_key is not None:
             raise ScenarioError(f"{self.where}: unknown key {unknown_key!r}")
 

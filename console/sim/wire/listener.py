@@ -66,11 +66,11 @@ class PortListener:
         self.state = PortState.REFUSED
         self._listening_socket: socket.socket | None = None
         self._transports: set[asyncio.Transport] = set()
-        self._heard: weakref.WeakSet[asyncio.BaseTransport] = weakref.WeakSet()
+        self._used_transports: weakref.WeakSet[asyncio.BaseTransport] = weakref.WeakSet()
         self._fillers: list[socket.socket] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._state_changed = asyncio.Event()
-        self._closing: asyncio.TimerHandle | None = None
+        self._close_timer: asyncio.TimerHandle | None = None
 
     # -- state -----------------------------------------------------------------------------------------------------
 
@@ -80,9 +80,9 @@ class PortListener:
             return
         self.state = state
         self._empty_queue()
-        if self._closing:
-            self._closing.cancel()
-            self._closing = None
+        if self._close_timer:
+            self._close_timer.cancel()
+            self._close_timer = None
         if state is PortState.REFUSED:
             self._stop_listening()
         else:
@@ -91,7 +91,7 @@ class PortListener:
         if state is PortState.HOLE:
             self._fill_queue()
         if state in (PortState.REFUSED, PortState.RESET):
-            self._closing = self._loop.call_later(linger_s, self._close_transports)
+            self._close_timer = self._loop.call_later(linger_s, self._close_transports)
         for transport in self._list_transports():
             if state is PortState.OPEN:
                 transport.resume_reading()
@@ -133,11 +133,11 @@ class PortListener:
     def note_request(self, transport: asyncio.BaseTransport | None) -> None:
         """Note that a connection has sent a request."""
         if transport is not None:
-            self._heard.add(transport)
+            self._used_transports.add(transport)
 
     def has_silent_connection(self) -> bool:
         """Return whether a connection is open that has never sent a request."""
-        return any(transport not in self._heard for transport in self._list_transports())
+        return any(transport not in self._used_transports for transport in self._list_transports())
 
     # -- listening ---------------------------------------------------------------------------------------------------
 

@@ -72,7 +72,9 @@ class IncidentAlerts:
         cluster = session.rpartition("/")[0]
         self._place = f"{cluster}: " if cluster else ""  # several consoles may report to one chat
         self._keys: dict[str, str] = {}  # by incident
-        self._ended: dict[str, float | None] = {}  # incidents whose end was reported -> when they returned, if they did
+        self._ended_incidents: dict[
+            str, float | None
+        ] = {}  # incidents whose end was reported -> when they returned, if they did
         self._observable_since: float | None = None
 
     def list_due_alerts(
@@ -96,7 +98,7 @@ class IncidentAlerts:
         for j in diagnosed:
             incident = j.incident
             verdict = j.diagnosis
-            if incident.id in self._ended and not self._has_returned(incident, now):
+            if incident.id in self._ended_incidents and not self._has_returned(incident, now):
                 continue
             key = self._keys.get(incident.id) or self._adopt_earlier_alert(incident) or f"{self._session}/{incident.id}"
             phase = _choose_phase(self._register.get(key), j, now)
@@ -105,15 +107,15 @@ class IncidentAlerts:
             self._keys[incident.id] = key
             due_alerts.append(self._build_alert(key, j, phase, wall, injected))
             if phase is Phase.OVER:
-                self._ended[incident.id] = None
+                self._ended_incidents[incident.id] = None
             else:
                 self._register.record_alert(key, LastAlert(incident.component, verdict.severity, verdict.fault, wall))
         return [*due_alerts, *self._end_merged(diagnosed, wall), *self._end_earlier_alerts(now, wall, seeing)]
 
     def _end_merged(self, diagnosed: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
         """End the alerts of incidents that turned out to be part of another one."""
-        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended.keys()
-        self._ended.update(dict.fromkeys(merged_ids))
+        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended_incidents.keys()
+        self._ended_incidents.update(dict.fromkeys(merged_ids))
         sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
         return [
             self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent_alerts if last
@@ -126,14 +128,14 @@ class IncidentAlerts:
     def _has_returned(self, incident: Incident, now: float) -> bool:
         """Return whether an incident whose end was reported has returned."""
         if incident.ended is not None:
-            self._ended[incident.id] = None
+            self._ended_incidents[incident.id] = None
             return False
-        since = self._ended[incident.id]
+        since = self._ended_incidents[incident.id]
         if since is None:
-            self._ended[incident.id] = since = now
+            self._ended_incidents[incident.id] = since = now
         if now - since < RETURN_CONFIRMED_S:
             return False
-        del self._ended[incident.id]
+        del self._ended_incidents[incident.id]
         self._register.end_incident(self._keys.get(incident.id, ""))  # it is reported like a new incident
         return True
 

@@ -54,12 +54,12 @@ class Escalation:
     ) -> None:
         self._db = db
         self._lab = lab
-        self._who = who
+        self._actor = who
         self._routes = [r for r in routes if r.unacknowledged]
         self._router = router
         self._register = register
         self._wall = wall
-        self._injected = injected
+        self._list_injected_faults = injected
 
     async def run(self) -> None:
         """Escalate until cancelled."""
@@ -91,11 +91,11 @@ class Escalation:
         advice = f"Do: {ticket.action}" if ticket.action else ""
         title = f"{ticket.id} not acknowledged for {minutes}: {_get_fault(ticket)} of {ticket.component}"
         acknowledge_hint = f"`chaos-console tickets ack {ticket.id}` tells the others that you are working on it."
-        text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._injected())
+        text = build_text(ticket.narrative, advice, acknowledge_hint, injected=self._list_injected_faults())
         alert = _build_alert(ticket, Phase.BEGAN, title, text, self._wall())
         if should_send(route, alert, datetime.now().astimezone()):
             await asyncio.to_thread(self._router.queue_for_route, route.name, alert)
-            await tickets.record_escalation(self._db, self._who, ticket.id, route.name, route.unacknowledged)
+            await tickets.record_escalation(self._db, self._actor, ticket.id, route.name, route.unacknowledged)
 
     async def _end_alert(self, key: str) -> None:
         ticket = await tickets.find_ticket(self._db, key.removeprefix(_KEY_PREFIX).partition("/")[0])
@@ -182,10 +182,10 @@ class ProblemAlerts:
         self._cluster = cluster
         self._register = register
         self._key_prefix = f"{cluster}/trouble/"
-        self._lasting: dict[
+        self._open_problems: dict[
             str, tuple[HealthProblem, float, float]
         ] = {}  # by key: the problem, its first and last time
-        self._reported = {key for key, _ in register if key.startswith(self._key_prefix)}
+        self._reported_keys = {key for key, _ in register if key.startswith(self._key_prefix)}
 
     def list_due_alerts(
         self,
@@ -212,21 +212,21 @@ class ProblemAlerts:
         for problem in find_reasons(cluster, incidents):
             if problem.kind != UNKNOWN_STATE:
                 key = f"{self._key_prefix}{problem.kind}/{problem.component}"
-                self._lasting[key] = problem, self._lasting.get(key, (problem, now, now))[1], now
+                self._open_problems[key] = problem, self._open_problems.get(key, (problem, now, now))[1], now
         due_alerts = []
-        for key, (problem, first, last) in list(self._lasting.items()):
+        for key, (problem, first, last) in list(self._open_problems.items()):
             if now - last >= PROBLEM_ENDED_S:
-                del self._lasting[key]
+                del self._open_problems[key]
             elif (
-                key not in self._reported
+                key not in self._reported_keys
                 and last - first >= MIN_PROBLEM_S
                 and problem.component not in explained_components
             ):
-                self._reported.add(key)
+                self._reported_keys.add(key)
                 due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected))
-        ended_keys = [key for key in self._reported if key not in self._lasting and now >= PROBLEM_ENDED_S]
+        ended_keys = [key for key in self._reported_keys if key not in self._open_problems and now >= PROBLEM_ENDED_S]
         for key in ended_keys:
-            self._reported.remove(key)
+            self._reported_keys.remove(key)
             kind, _, component = key.removeprefix(self._key_prefix).partition("/")
             problem = HealthProblem(kind, component, " of ".join(filter(None, (kind, component))))
             due_alerts.append(self._build_alert(key, Phase.OVER, problem, wall, ()))

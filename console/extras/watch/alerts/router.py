@@ -45,8 +45,8 @@ class DeliveryTracker:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._deliveries: dict[str, _Delivery] = {}  # by the alert's key
-        self._unsent: dict[str, UnsentAlert] = {}
-        self._ended: set[str] = set()
+        self._unsent_alerts: dict[str, UnsentAlert] = {}
+        self._ended_keys: set[str] = set()
 
     def list_unsent(self, *, ongoing: bool = False) -> tuple[UnsentAlert, ...]:
         """Return the alerts that nobody got.
@@ -55,13 +55,13 @@ class DeliveryTracker:
             ongoing: Only those whose incident has not ended.
         """
         with self._lock:
-            return tuple(a for key, a in self._unsent.items() if not ongoing or key not in self._ended)
+            return tuple(a for key, a in self._unsent_alerts.items() if not ongoing or key not in self._ended_keys)
 
     def end_incident(self, key: str) -> None:
         """Note that the incident of these alerts has ended."""
         with self._lock:
-            if key in self._unsent:
-                self._ended.add(key)
+            if key in self._unsent_alerts:
+                self._ended_keys.add(key)
 
     def add_route(self, alert: Alert, route: str) -> None:
         """Expect that a route delivers an alert."""
@@ -76,7 +76,7 @@ class DeliveryTracker:
         """Note that no route takes an alert."""
         with self._lock:
             if _is_followed(alert) and alert.key not in self._deliveries:
-                self._unsent.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))
+                self._unsent_alerts.setdefault(alert.key, UnsentAlert(alert.title, reason, time.time()))
 
     def record_attempt(self, alert: Alert, route: str, reason: str) -> None:
         """Note an attempt of a route. Later alerts wait behind one that failed, so they have not arrived either.
@@ -87,7 +87,7 @@ class DeliveryTracker:
         with self._lock:
             if not reason:  # somebody knows, so the other routes may fail
                 self._deliveries.pop(alert.key, None)
-                self._unsent.pop(alert.key, None)
+                self._unsent_alerts.pop(alert.key, None)
                 return
             for key, delivery in self._deliveries.items():
                 if route in delivery.reasons:
@@ -97,8 +97,10 @@ class DeliveryTracker:
 
     def _add_unsent(self, key: str, delivery: _Delivery) -> None:
         failures = clean_line("; ".join(f"{name}: {why}" for name, why in delivery.reasons.items()), 300)
-        before = self._unsent.get(key)
-        self._unsent[key] = UnsentAlert(delivery.title, failures, before.at if before is not None else time.time())
+        before = self._unsent_alerts.get(key)
+        self._unsent_alerts[key] = UnsentAlert(
+            delivery.title, failures, before.at if before is not None else time.time()
+        )
 
 
 def _is_followed(alert: Alert) -> bool:
@@ -124,7 +126,7 @@ class RouteQueue:
         self._send = send
         self._report = report
         self._pause = self._next_at = 0.0
-        self._busy = asyncio.Lock()
+        self._send_lock = asyncio.Lock()
         self.error = ""  # the last failure, empty while the route works
 
     async def run(self) -> None:
@@ -135,7 +137,7 @@ class RouteQueue:
 
     async def deliver_due(self) -> None:
         """Deliver the due alerts, oldest first, until one fails."""
-        async with self._busy:
+        async with self._send_lock:
             lock = await asyncio.to_thread(self._outbox.lock_route, self._route.name)
             if lock is None:
                 return

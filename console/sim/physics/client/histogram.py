@@ -15,7 +15,7 @@ class YcsbRun:
     def __init__(self) -> None:
         self.histograms: dict[str, Histogram] = {}  # operation -> latencies
         self.first_sample_at: dict[str, float] = {}  # operation -> time of its first sample
-        self._pending: dict[tuple[str, float, float], float] = {}  # (op, median us, sigma) -> operations
+        self._pending_operations: dict[tuple[str, float, float], float] = {}  # (op, median us, sigma) -> operations
 
     def get_histogram(self, op: str, now: float) -> Histogram:
         """Return the histogram of an operation; its time starts when it is first used."""
@@ -27,7 +27,7 @@ class YcsbRun:
     def add(self, op: str, median_us: float, sigma: float, n: float) -> None:
         """Add `n` operations, which stay aside until `flush_operations`: no random number is drawn."""
         key = (op, round(median_us, 1), sigma)
-        self._pending[key] = self._pending.get(key, 0.0) + n
+        self._pending_operations[key] = self._pending_operations.get(key, 0.0) + n
 
     def flush_operations(self, chance: Random, began: float, read_share: float) -> None:
         """Add the operations that were put aside to the histograms.
@@ -35,29 +35,33 @@ class YcsbRun:
         Args:
             began: When the first operation started.
         """
-        if not self._pending:
+        if not self._pending_operations:
             return
         self._randomize_mix(chance, read_share)
-        for (op, median, sigma), n in self._pending.items():
+        for (op, median, sigma), n in self._pending_operations.items():
             for name in (op, "TOTAL"):
                 self.get_histogram(name, began).add(n, median, sigma, chance)
-        self._pending.clear()
+        self._pending_operations.clear()
         self.align_total()
 
     def _randomize_mix(self, chance: Random, read_share: float) -> None:
         """Convert a few reads into updates, or the reverse, because the kind of each operation is drawn."""
         bulk = [
-            max((k for k in self._pending if k[0] == op), key=self._pending.__getitem__, default=None)
+            max(
+                (k for k in self._pending_operations if k[0] == op),
+                key=self._pending_operations.__getitem__,
+                default=None,
+            )
             for op in ("READ", "UPDATE")
         ]
         read, update = bulk
         if read is None or update is None:
             return
-        total = self._pending[read] + self._pending[update]
+        total = self._pending_operations[read] + self._pending_operations[update]
         noise = chance.gauss(0.0, math.sqrt(total * read_share * (1 - read_share)))
-        noise = max(-self._pending[read] / 2, min(self._pending[update] / 2, noise))
-        self._pending[read] += noise
-        self._pending[update] -= noise
+        noise = max(-self._pending_operations[read] / 2, min(self._pending_operations[update] / 2, noise))
+        self._pending_operations[read] += noise
+        self._pending_operations[update] -= noise
 
     def align_total(self) -> None:
         """Set the extremes of TOTAL to those of its parts."""

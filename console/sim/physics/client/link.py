@@ -66,8 +66,8 @@ class StoreLink:
         self._client_ip = client_ip
         self._write_log = write_log
         self._generation = 0
-        self._returning = False
-        self._noticed = False
+        self._is_returning = False
+        self._is_loss_noticed = False
 
     @property
     def up(self) -> bool:
@@ -82,10 +82,10 @@ class StoreLink:
         """Update the state from that of the network connection."""
         loss = _LOSS_BY_STATE.get(reach)
         if loss is None:
-            if self.loss is not None and not self._returning:
+            if self.loss is not None and not self._is_returning:
                 self._begin_return()
             return
-        self._returning = False
+        self._is_returning = False
         if self.loss is None:
             self._begin_loss(loss, reach)
         elif (
@@ -108,7 +108,7 @@ class StoreLink:
         if self.loss is None:
             self.since = now
         self.loss = loss
-        self._noticed = False
+        self._is_loss_noticed = False
         self.noticed_at = now + self._chance.uniform(*LOSS_NOTICED_S[loss])
         self._call_later(generation, self.noticed_at - now, lambda: self._notice_loss(generation, loss, reach))
         if loss is ConnectionLoss.VANISHED:
@@ -136,7 +136,7 @@ class StoreLink:
             self._write_log(text.format_recreate_failure(self._get_address(), error))
 
     def _notice_loss(self, generation: int, loss: ConnectionLoss, reach: ConnectionState) -> None:
-        self._noticed = True
+        self._is_loss_noticed = True
         node = self.node
         address = self._get_address()
         if loss is ConnectionLoss.REFUSED:
@@ -192,7 +192,7 @@ class StoreLink:
         A store without a name gives a lookup error, others a deadline error (tests/records/ has both, mixed).
         """
         nameless = not self.node.container.address or self.loss is ConnectionLoss.VANISHED
-        by_name = nameless and (not self._noticed or self._chance.random() < 0.6)
+        by_name = nameless and (not self._is_loss_noticed or self._chance.random() < 0.6)
         if by_name:
             error = text.format_no_host(self.node.name)
         elif self.loss is ConnectionLoss.REFUSED and self.node.container.alive:
@@ -212,17 +212,17 @@ class StoreLink:
             self._generation += 1  # the loss was never noticed, so the connection survived
             self.loss = None
             return
-        self._returning = True
+        self._is_returning = True
         generation = self._generation
         loss = self.loss or ConnectionLoss.REFUSED
         self.ready_at = max(now, self.noticed_at) + self._chance.uniform(*RECOVERY_S[loss])
         self._call_later(generation, self.ready_at - now, self._finish_return)
 
     def _finish_return(self) -> None:
-        if not self._returning:
+        if not self._is_returning:
             return
         self._generation += 1
-        self._returning = False
+        self._is_returning = False
         for _ in range(self.kernel.spec.connections):
             self._write_log(text.format_recreated(self._get_address()))
         self._write_log(text.format_reachable(self.node.id))

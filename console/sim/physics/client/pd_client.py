@@ -32,7 +32,7 @@ class PdConnection:
         self.known_leader: str = ""
         self.has_timestamps = True
         self._lost_at: float | None = None
-        self._killed = False
+        self._was_killed = False
         self._orderly = False
         self._generation = 0
         self._finding_generation = -1  # the generation in which the new leader is being looked for
@@ -65,16 +65,16 @@ class PdConnection:
         self._generation += 1
         self._lost_at = self.kernel.now
         old = self.pd.members.get(self.known_leader)
-        self._killed = old is None or not old.container.alive
+        self._was_killed = old is None or not old.container.alive
         self._orderly = old is not None and old.serving
         if not self.uses_transactions:
             self._call_later(
                 self._draw_delay(LOSS_NOTICED_S),
-                lambda: self._write_log(text.format_pd_member_error(self.known_leader, not self._killed)),
+                lambda: self._write_log(text.format_pd_member_error(self.known_leader, not self._was_killed)),
             )
             return
         self.has_timestamps = False
-        if self._killed:
+        if self._was_killed:
             self._call_later(0.01, lambda: self._write_log(text.format_tso_error(self.known_leader)))
         else:
             self._call_later(3.0, lambda: self._write_log(text.format_tso_timeout()))
@@ -88,7 +88,7 @@ class PdConnection:
             if self._orderly:
                 wait = self._draw_delay(ORDERLY_S)
             else:
-                limits = KILLED_S if self._killed else FROZEN_S
+                limits = KILLED_S if self._was_killed else FROZEN_S
                 wait = max(0.2, lost_at + self._draw_delay(limits) - now)
         self._call_later(wait, self._switch_leader)
 

@@ -56,7 +56,7 @@ class Routes:
         self.unusable_share = 0.0  # share of the operations that go to unusable regions
         # called when a region became usable or moved, except during a refresh
         self.on_change: list[Callable[[], None]] = []
-        self._placed: dict[int, int] = {}  # region -> the store on which it is used, 0 if it is not usable
+        self._store_by_region: dict[int, int] = {}  # region -> the store on which it is used, 0 if it is not usable
         self._weights: Counter[int] = Counter()  # store (0: unusable) -> weight of its regions
         raft.on_leader.append(lambda region, _old: self._handle_leader_change(region))
 
@@ -73,7 +73,7 @@ class Routes:
             link.stop()
         self.links.clear()
         self.lost_regions.clear()
-        self._placed.clear()
+        self._store_by_region.clear()
 
     def refresh(self) -> None:
         """Check connections and regions after a change of the world."""
@@ -85,8 +85,8 @@ class Routes:
             if not (clean and node.undisturbed and link.up):
                 link.update_state(self.fabric.check_connection(client, node.container, STORE_PORT))
             is_disturbed = is_disturbed or not link.up
-        if is_disturbed or self.raft.unhealthy or len(self._placed) != len(self.raft.regions):
-            self._placed.clear()
+        if is_disturbed or self.raft.unhealthy or len(self._store_by_region) != len(self.raft.regions):
+            self._store_by_region.clear()
             self._weights.clear()
             for region in self.raft.regions.values():
                 self._update_region(region)
@@ -123,11 +123,11 @@ class Routes:
         self._assign_region(region, 0 if region.id in self.lost_regions else region.leader)
 
     def _assign_region(self, region: Region, store: int) -> None:
-        before = self._placed.get(region.id)
+        before = self._store_by_region.get(region.id)
         if before is not None:
             self._weights[before] -= region.weight  # type: ignore[assignment]
         self._weights[store] += region.weight  # type: ignore[assignment]
-        self._placed[region.id] = store
+        self._store_by_region[region.id] = store
 
     def _estimate_ready_time(self, region: Region, lost: LostRegion) -> float:
         """Return the time when the client will use the region again."""
@@ -157,6 +157,6 @@ class Routes:
 
     def recount_weights(self) -> None:
         """Count all weights again, after they were changed by hand."""
-        self._placed.clear()
+        self._store_by_region.clear()
         self.refresh()
         self._notify_listeners()

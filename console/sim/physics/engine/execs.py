@@ -37,7 +37,7 @@ class ExecRegistry:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
-        self._all: dict[str, ExecInstance] = {}
+        self._execs: dict[str, ExecInstance] = {}
 
     def create(
         self, container: SimContainer, argv: tuple[str, ...], stdout: bool, stderr: bool, tty: bool
@@ -50,16 +50,16 @@ class ExecRegistry:
         if not argv:
             raise EngineRefusalError(400, "No exec command specified")
         instance = ExecInstance(self.machine.engine.new_id(), container, argv, stdout, stderr, tty)
-        if len(self._all) >= MAX_EXECS:
-            for id_ in [i for i, e in self._all.items() if not e.running][: MAX_EXECS // 2]:
-                del self._all[id_]
-        self._all[instance.id] = instance
+        if len(self._execs) >= MAX_EXECS:
+            for id_ in [i for i, e in self._execs.items() if not e.running][: MAX_EXECS // 2]:
+                del self._execs[id_]
+        self._execs[instance.id] = instance
         self._emit_event(instance, f"exec_create: {' '.join(argv)}")
         return instance
 
     def find_exec(self, id_: str) -> ExecInstance:
         """Find an exec instance. Raises EngineRefusalError 404."""
-        instance = self._all.get(id_)
+        instance = self._execs.get(id_)
         if instance is None:
             raise EngineRefusalError(404, f"No such exec instance: {id_}")
         return instance

@@ -10,17 +10,17 @@ from itertools import count
 class Meter:
     """A counter that grows at a set rate. Times in seconds, values in the counter's own unit."""
 
-    __slots__ = ("_at", "_value", "rate")
+    __slots__ = ("_updated_at", "_value", "rate")
 
     def __init__(self, at: float = 0.0, rate: float = 0.0) -> None:
-        self._at = at
+        self._updated_at = at
         self._value = 0.0
         self.rate = rate
 
     def set_rate(self, now: float, rate: float) -> None:
         """Grow at `rate` per second from `now` on."""
-        self._value += self.rate * (now - self._at)
-        self._at = now
+        self._value += self.rate * (now - self._updated_at)
+        self._updated_at = now
         self.rate = rate
 
     def add(self, amount: float) -> None:
@@ -29,37 +29,37 @@ class Meter:
 
     def get_value(self, now: float) -> float:
         """Return the count at `now`, which must not lie before the last change."""
-        return self._value + self.rate * (now - self._at)
+        return self._value + self.rate * (now - self._updated_at)
 
     def reset(self, now: float) -> None:
         """Set the counter to zero and stop it, as a restart of its process does."""
         self._value = 0.0
-        self._at = now
+        self._updated_at = now
         self.rate = 0.0
 
 
 class Meters:
     """Named counters, created on first use."""
 
-    __slots__ = ("_all",)
+    __slots__ = ("_meters",)
 
     def __init__(self) -> None:
-        self._all: dict[str, Meter] = {}
+        self._meters: dict[str, Meter] = {}
 
     def __getitem__(self, name: str) -> Meter:
-        meter = self._all.get(name)
+        meter = self._meters.get(name)
         if meter is None:
-            meter = self._all[name] = Meter()
+            meter = self._meters[name] = Meter()
         return meter
 
     def reset(self, now: float) -> None:
         """Set all counters to zero."""
-        for meter in self._all.values():
+        for meter in self._meters.values():
             meter.reset(now)
 
     def stop(self, now: float) -> None:
         """Stop all counters and keep their values."""
-        for meter in self._all.values():
+        for meter in self._meters.values():
             meter.set_rate(now, 0.0)
 
 
@@ -124,12 +124,12 @@ class SimTimeline:
 class SimOperation:
     """An operation under way in the world. Others can wait for its end."""
 
-    __slots__ = ("_waiting", "done", "value")
+    __slots__ = ("_listeners", "done", "value")
 
     def __init__(self) -> None:
         self.done = False
         self.value = 0
-        self._waiting: list[Action] = []
+        self._listeners: list[Action] = []
 
     def finish(self, value: int = 0) -> None:
         """End the operation, once. `value` is an exit code where there is one."""
@@ -137,8 +137,8 @@ class SimOperation:
             return
         self.done = True
         self.value = value
-        waiters = self._waiting
-        self._waiting = []
+        waiters = self._listeners
+        self._listeners = []
         for action in waiters:
             action()
 
@@ -147,4 +147,4 @@ class SimOperation:
         if self.done:
             action()
         else:
-            self._waiting.append(action)
+            self._listeners.append(action)

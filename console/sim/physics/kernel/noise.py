@@ -130,7 +130,7 @@ class Capacity:
     def __init__(self, chance: Random, level: float) -> None:
         self._chance = chance
         self._level = level
-        self._fast = 0.0
+        self._fast_noise = 0.0
         self._drift = 0.0
         self._dip_until = 0.0
         self._dip = 1.0
@@ -142,7 +142,7 @@ class Capacity:
         if self._level <= 0:
             return 1.0
         chance = self._chance
-        self._fast = FAST_MEMORY * self._fast + chance.gauss(0, FAST_SIGMA) * math.sqrt(1 - FAST_MEMORY**2)
+        self._fast_noise = FAST_MEMORY * self._fast_noise + chance.gauss(0, FAST_SIGMA) * math.sqrt(1 - FAST_MEMORY**2)
         pull = 1 / DRIFT_S
         self._drift += -pull * self._drift + chance.gauss(0, DRIFT_SIGMA) * math.sqrt(2 * pull)
         if now >= self._next_dip:
@@ -150,7 +150,7 @@ class Capacity:
             self._dip = 1 - self._level * (1 - chance.uniform(*DIP_DEPTH))
             self._next_dip = self._dip_until + chance.expovariate(1 / DIP_EVERY_S)
         dip = max(0.05, self._dip) if now < self._dip_until else 1.0
-        wander = max(-1.2, min(0.7, self._fast + self._drift))
+        wander = max(-1.2, min(0.7, self._fast_noise + self._drift))
         return math.exp(self._level * wander) * dip
 
     def draw_pause(self, now: float) -> float:

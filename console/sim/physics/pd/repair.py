@@ -27,7 +27,7 @@ class ReplicaRepair:
         self.schedule = schedule
         self.peer_ids = 1_000_000
         self.unplaced_count = 0  # pd_checker_event_count{type="rule_checker",name="no-store-replace"}
-        self._added: dict[int, list[float]] = {}  # store -> times of added peers, for its limit per minute
+        self._peer_add_times: dict[int, list[float]] = {}  # store -> times of added peers, for its limit per minute
         kernel.repeat(TOMBSTONE_CHECK_S, TOMBSTONE_CHECK_S, self._check_stores)
 
     def _check_stores(self) -> None:
@@ -90,7 +90,7 @@ class ReplicaRepair:
             f"mv peer: store [{source.id}] to [{target.id}]",
             f"add learner peer on store {target.id}",
         )
-        self._added.setdefault(target.id, []).append(self.kernel.now)
+        self._peer_add_times.setdefault(target.id, []).append(self.kernel.now)
 
         def finish_move() -> None:
             ok = (
@@ -110,8 +110,8 @@ class ReplicaRepair:
         now = self.kernel.now
         candidates = []
         for meta in self.stores.metas.values():
-            recent = [t for t in self._added.get(meta.id, []) if now - t < 60]
-            self._added[meta.id] = recent
+            recent = [t for t in self._peer_add_times.get(meta.id, []) if now - t < 60]
+            self._peer_add_times[meta.id] = recent
             if meta.id not in region.peers and self.stores.is_available(meta) and len(recent) < meta.add_limit:
                 candidates.append(meta)
         return min(candidates, key=lambda m: (self.stores.region_counts[m.id], m.id), default=None)

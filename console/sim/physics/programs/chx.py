@@ -116,11 +116,11 @@ class _Flap:
         self.rules = [Rule(side, "drop", comment=build_mark(id_)) for side in DIRECTIONS_BY_WORD["both"]]
         self.on = max(0.1, on)
         self.off = max(0.1, off)
-        self._stopped = False
+        self._is_stopped = False
         self._toggle_cut(cut=True)
 
     def _toggle_cut(self, cut: bool) -> None:
-        if self._stopped:
+        if self._is_stopped:
             return
         with self.machine.kernel.change():
             for rule in self.rules:
@@ -133,7 +133,7 @@ class _Flap:
 
     def stop(self) -> None:
         """Stop the changes; the present rules remain until the fault is undone."""
-        self._stopped = True
+        self._is_stopped = True
 
 
 def _fill_disk(machine: Machine, container: SimContainer, id_: str, args: list[str]) -> None:

@@ -74,12 +74,12 @@ class SlowScore:
         self._kernel = kernel
         self._disk = disk
         self._report_now = report_now  # at 100 the store sends PD an extra heartbeat
-        self._running = False
+        self._is_running = False
 
     def start_scoring(self) -> None:
         """Start the scoring rounds if the disk is slow or the score still raised."""
-        if (self._disk.timing_out or self.value > 1) and not self._running:
-            self._running = True
+        if (self._disk.timing_out or self.value > 1) and not self._is_running:
+            self._is_running = True
             self._kernel.call_later(SCORE_PERIOD_S, self._update_score)
 
     def reset(self) -> None:
@@ -94,5 +94,5 @@ class SlowScore:
             self.value = max(1, self.value - 1)
         if self.value == 100 and before < 100:
             self._report_now()
-        self._running = False
+        self._is_running = False
         self.start_scoring()

@@ -64,11 +64,15 @@ class RawData:
         self.raft = raft
         self.bug = kernel.spec.bug
         self.committed: dict[bytes, bytes] = {}
-        self._outdated: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: its own older values
-        self._newest: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
-        self._deposed: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
-        self._uncopied: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(deque)  # time, key, old value
-        self._lost: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
+        self._outdated_values: dict[int, dict[bytes, bytes | None]] = defaultdict(
+            dict
+        )  # by store: its own older values
+        self._newest_writes: dict[int, tuple[float, bytes, bytes | None]] = {}  # by region: time, key, old value
+        self._deposed_leaders: dict[int, int] = {}  # by region: the leader before, if it has not heard of the election
+        self._unreplicated_writes: dict[int, deque[tuple[float, bytes, bytes | None]]] = defaultdict(
+            deque
+        )  # time, key, old value
+        self._lost_keys: dict[int, dict[bytes, bytes | None]] = defaultdict(dict)  # by store: the keys that it lacks
         raft.on_leader.append(self._handle_new_leader)
 
     def serve(self, store: int, request: RawRequest, reply: Callable[[RawResponse], None]) -> None:
@@ -147,7 +151,7 @@ class RawData:
 
     def _apply(self, region: Region, request: RawRequest) -> RawResponse:
         if request.changes is None:
-            return RawResponse(found=_select_range(self.committed, region, request, self._lost[region.leader]))
+            return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[region.leader]))
         current_value = self.committed.get(request.start)
         if request.expected in ((), (current_value,)):
             for key, value in request.changes.items():
@@ -161,11 +165,11 @@ class RawData:
         old = self.committed.get(key)
         for store in region.peers:
             if not self._catch_up(region, store):
-                self._outdated[store].setdefault(key, old)
-        self._newest[region.id] = self.kernel.now, key, old
+                self._outdated_values[store].setdefault(key, old)
+        self._newest_writes[region.id] = self.kernel.now, key, old
         if self.bug is PlantedBug.LOST_WRITE:
-            uncopied_keys = self._uncopied[region.id]
-            uncopied_keys.append(self._newest[region.id])
+            uncopied_keys = self._unreplicated_writes[region.id]
+            uncopied_keys.append(self._newest_writes[region.id])
             while region.healthy and uncopied_keys[0][0] < self.kernel.now - LATE_COPY_S:
                 uncopied_keys.popleft()
         self._set_value(key, value)
@@ -176,7 +180,7 @@ class RawData:
             self._set_value(key, earlier.get(key))
 
     def _set_value(self, key: bytes, value: bytes | None) -> None:
-        for lost in self._lost.values():
+        for lost in self._lost_keys.values():
             lost.pop(key, None)
         if value is None:
             self.committed.pop(key, None)
@@ -187,17 +191,17 @@ class RawData:
         """Bring a store's copy of a region up to date. Returns False if it does not hear the leader."""
         if not region.leader or not self.raft.is_linked(region.leader, store):
             return False
-        missed_keys = [key for key in self._outdated[store] if region.holds(key)]
+        missed_keys = [key for key in self._outdated_values[store] if region.holds(key)]
         for key in missed_keys:
-            del self._outdated[store][key]
+            del self._outdated_values[store][key]
         if (
             missed_keys
             and self.bug is PlantedBug.LOST_ROW
             and (region_keys := list(filter(region.holds, self.committed)))
         ):
-            self._lost[store][region_keys[0]] = None
-        if self._deposed.get(region.id) == store:
-            del self._deposed[region.id]
+            self._lost_keys[store][region_keys[0]] = None
+        if self._deposed_leaders.get(region.id) == store:
+            del self._deposed_leaders[region.id]
         return True
 
     def _read_as_follower(self, region: Region, store: int, request: RawRequest) -> RawResponse:
@@ -205,25 +209,25 @@ class RawData:
             return self._read_own_data(region, store, request)
         if not region.healthy or not self._catch_up(region, store):
             return RawResponse(RegionError.NOT_LEADER)
-        return RawResponse(found=_select_range(self.committed, region, request, self._lost[store]))
+        return RawResponse(found=_select_range(self.committed, region, request, self._lost_keys[store]))
 
     def _read_own_data(self, region: Region, store: int, request: RawRequest) -> RawResponse:
         """A follower learns that a write is committed with the next write, or with the next heartbeat."""
-        outdated_values = self._outdated[store]
-        if self._catch_up(region, store) and store != region.leader and region.id in self._newest:
-            at, key, old = self._newest[region.id]
+        outdated_values = self._outdated_values[store]
+        if self._catch_up(region, store) and store != region.leader and region.id in self._newest_writes:
+            at, key, old = self._newest_writes[region.id]
             outdated_values = {key: old} if self.kernel.now < at + HEARTBEAT_S else {}
         return RawResponse(found=_select_range(self.committed, region, request, outdated_values))
 
     def _reads_as_deposed(self, region: Region, store: int) -> bool:
-        is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed.get(region.id) == store
+        is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed_leaders.get(region.id) == store
         return is_deposed and not self._catch_up(region, store)
 
     def _handle_new_leader(self, region: Region, old: int) -> None:
-        uncopied_keys = self._uncopied.pop(region.id, ())
+        uncopied_keys = self._unreplicated_writes.pop(region.id, ())
         if self.bug is None or not old or self.raft.is_linked(old, region.leader):
             return
-        self._deposed[region.id] = old
+        self._deposed_leaders[region.id] = old
         for at, key, value in reversed(uncopied_keys):
             if at >= region.lost_at - LATE_COPY_S:
                 self._set_value(key, value)

@@ -24,21 +24,21 @@ class LinkScore:
 
     def __init__(self) -> None:
         self._value = 1.0
-        self._at = 0.0
+        self._updated_at = 0.0
         self._is_rising = False
 
     def set_late(self, now: float, is_late: bool) -> None:
         """Note whether the tests take seconds from now on."""
         if is_late is not self._is_rising:
             self._value = float(self.get_value(now))
-            self._at = now
+            self._updated_at = now
             self._is_rising = is_late
 
     def get_value(self, now: float) -> int:
         """Return the score at `now`."""
         if self._is_rising:
-            return int(min(MAX_SCORE, self._value * 2 ** min(10, (now - self._at) // SCORE_ROUND_S)))
-        return int(max(1, self._value - (now - self._at) / SCORE_FALL_S))
+            return int(min(MAX_SCORE, self._value * 2 ** min(10, (now - self._updated_at) // SCORE_ROUND_S)))
+        return int(max(1, self._value - (now - self._updated_at) / SCORE_FALL_S))
 
 
 class Inspections:
@@ -50,7 +50,7 @@ class Inspections:
         self.seconds: dict[tuple[int, int], Meter] = {}
         self.buckets: dict[tuple[int, int], list[Meter]] = {}
         self._scores: dict[tuple[int, int], LinkScore] = {}
-        self._lost: set[tuple[int, int]] = set()
+        self._lost_links: set[tuple[int, int]] = set()
 
     def list_scores(self, source: int, now: float) -> dict[int, int]:
         """Return the scores above 1 that a store gives its links, by the other store."""
@@ -81,13 +81,13 @@ class Inspections:
         is_cut = not is_linked and raft.is_up(source) and raft.is_up(target)
         rate = INSPECT_HZ if is_cut or (is_linked and rtt >= MIN_COUNTED_S) else 0.0
         self._scores[key].set_late(now, is_cut)
-        if not is_linked and key not in self._lost and raft.is_up(source):
+        if not is_linked and key not in self._lost_links and raft.is_up(source):
             failures = raft.stores[source].counters.unreachable
             failures[target] = failures.get(target, 0) + 1
         if is_linked:
-            self._lost.discard(key)
+            self._lost_links.discard(key)
         else:
-            self._lost.add(key)
+            self._lost_links.add(key)
         self.count[key].set_rate(now, rate)
         self.seconds[key].set_rate(now, rate * rtt)
         middle = math.log(rtt)

@@ -24,7 +24,7 @@ class OutputApi(ApiPart):
 
     def __init__(self, world: World, clock: SimClock) -> None:
         super().__init__(world, clock)
-        self._attached: dict[str, list[asyncio.Event]] = {}
+        self._attach_events: dict[str, list[asyncio.Event]] = {}
 
     def list_routes(self) -> list[Route]:
         """List the routes of this part."""
@@ -39,7 +39,7 @@ class OutputApi(ApiPart):
 
     def end_attached(self, container: SimContainer) -> None:
         """End the streams that are attached to a container that will never run."""
-        for end in self._attached.pop(container.id, []):
+        for end in self._attach_events.pop(container.id, []):
             end.set()
 
     async def accept_resize(self, _call: DockerCall) -> web.Response:
@@ -125,11 +125,11 @@ class OutputApi(ApiPart):
         op = SimOperation()
         self._finish_on_exit(container, op, removed=False)
         op.on_done(ended_event.set)
-        self._attached.setdefault(container.id, []).append(ended_event)
+        self._attach_events.setdefault(container.id, []).append(ended_event)
         try:
             await wait_until_ended(ended_event, stream)
         finally:
-            if ended_event in (waiters := self._attached.get(container.id, [])):
+            if ended_event in (waiters := self._attach_events.get(container.id, [])):
                 waiters.remove(ended_event)
             container.log.listeners.remove(write_line)
             stream.close()

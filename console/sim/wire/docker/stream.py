@@ -17,11 +17,11 @@ class Pipe:
     def __init__(self) -> None:
         self._queue: asyncio.Queue[bytes | None] = asyncio.Queue()
         self.overflowed = False
-        self._ended = False
+        self._has_ended = False
 
     def put(self, item: bytes) -> None:
         """Add an item; one more than allowed ends the pipe."""
-        if self._ended:
+        if self._has_ended:
             return
         if self._queue.qsize() >= MAX_QUEUED:
             self.overflowed = True
@@ -31,8 +31,8 @@ class Pipe:
 
     def end(self) -> None:
         """End the pipe."""
-        if not self._ended:
-            self._ended = True
+        if not self._has_ended:
+            self._has_ended = True
             self._queue.put_nowait(None)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -69,7 +69,7 @@ class _UpgradedProtocol(asyncio.Protocol):
     """
 
     def __init__(self, before: asyncio.BaseProtocol) -> None:
-        self._before = before
+        self._previous_protocol = before
 
     def eof_received(self) -> bool:
         """Continue: clients without input close their sending half at once."""
@@ -77,7 +77,7 @@ class _UpgradedProtocol(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         """Notify the HTTP server as well."""
-        self._before.connection_lost(error)
+        self._previous_protocol.connection_lost(error)
 
 
 class RawStream:
