@@ -181,12 +181,12 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     family, slash, _ = obs.kind.partition("/")
     handler = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS).get(family + slash)
-    if handler is not None and not _is_from_stranger(cluster, obs):
+    if handler is not None and not _is_from_non_member(cluster, obs):
         cluster = handler(cluster, obs)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
 
 
-def _is_from_stranger(cluster: Cluster, obs: Observation) -> bool:
+def _is_from_non_member(cluster: Cluster, obs: Observation) -> bool:
     """Return whether the source has PD's port and is no member, as etcd, or a PD of another cluster."""
     instance = None if obs.src in cluster.members else cluster.instances.get(obs.src)
     return instance is not None and instance.role is Role.PD and is_stranger(cluster, obs.src)

@@ -161,14 +161,14 @@ def _check_set(operations: list[Operation]) -> _Violation | None:
         held_elements = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
         due = elements[: bisect_left(ends, each.began)] if each.function == "read" else []
         if lost_elements := [element for element in due if element not in held_elements]:
-            act = f"read the set without {_show(lost_elements[0])}"
+            act = f"read the set without {_format_value(lost_elements[0])}"
             if len(lost_elements) > 1:
                 act += f" and {len(lost_elements) - 1:,} more"
             return _Violation(each, [proofs[lost_elements[0]]], act=act)
         for element in [element for element in held_elements if element not in proofs]:
             add = adds.get(element)
             if add is None or add.outcome is OperationOutcome.NOT_DONE or add.began > each.ended:
-                return _blame_source(each, add, "added")._replace(act=f"read the set with {_show(element)}")
+                return _blame_source(each, add, "added")._replace(act=f"read the set with {_format_value(element)}")
             proofs[element] = each
             elements.append(element)
             ends.append(each.ended)
@@ -182,7 +182,7 @@ def _find_duplicate(read: Operation, add_counts: Counter[Any]) -> _Violation | N
     """Return the violation of a read that has an element more often than it may have been added."""
     for element, count in Counter(read.value).items():
         if count > add_counts[element] > 0:
-            act = f"read the set with {_show(element)} {count} times"
+            act = f"read the set with {_format_value(element)} {count} times"
             return _Violation(read, objection=f"only {pluralize(add_counts[element], 'add')} had it", act=act)
     return None
 
@@ -211,11 +211,13 @@ def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation |
                 objection = "no transfer may overdraw one"
             else:
                 continue
-            return _Violation(each, objection=objection, act=f"read {_show(balance)} in account {_show_name(account)}")
+            return _Violation(
+                each, objection=objection, act=f"read {_format_value(balance)} in account {_format_name(account)}"
+            )
         if first is None:
             first = balances
         if sum(balances.values()) != sum(first.values()) or balances.keys() != first.keys():
-            objection = f"client {_show_name(reads[0].client)} read {_describe_total(first)} {{}}"
+            objection = f"client {_format_name(reads[0].client)} read {_describe_total(first)} {{}}"
             return _Violation(each, (), reads[:1], objection, f"read {_describe_total(balances)}")
     return None
 
@@ -263,7 +265,7 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     culprit = evidence[0]
     conflicting_operations = sorted(evidence[1:], key=_find_end)
     saw = find_effect(culprit).saw
-    objection = f"no write of {_show(saw)} fits {'in between' if conflicting_operations else 'before'}"
+    objection = f"no write of {_format_value(saw)} fits {'in between' if conflicting_operations else 'before'}"
     if (
         len(conflicting_operations) > 1
         or any(each.ended >= culprit.began for each in conflicting_operations)
@@ -413,39 +415,39 @@ def _describe_violation(violation: _Violation, word_moments: MomentWording) -> s
         if each.outcome is OperationOutcome.UNKNOWN:
             clauses.append(f"{_name_write(each)} took effect")
         elif each.function == "read" or each.found:
-            saw = "it" if act else _show(find_effect(each).saw)
-            clauses.append(f"client {_show_name(each.client)} had read {saw} {time_text[each.ended]}")
+            saw = "it" if act else _format_value(find_effect(each).saw)
+            clauses.append(f"client {_format_name(each.client)} had read {saw} {time_text[each.ended]}")
         else:
             outcome = "acknowledged" if each.outcome is OperationOutcome.DONE else "refused"
             clauses.append(f"{_name_write(each)} was {outcome} {time_text[each.ended]}")
     if objection:
         clauses.append(objection.replace("{}", time_text[context[0].began]) if context else objection)
     preposition = "from" if culprit.function == "read" else "on"
-    node = f" {preposition} {_show_name(culprit.node)}" if culprit.node else ""
+    node = f" {preposition} {_format_name(culprit.node)}" if culprit.node else ""
     act = act or describe_act(culprit)
     return (
-        f"Client {_show_name(culprit.client)} {act}{node} {time_text[culprit.began]}, although {join_words(clauses)}."
+        f"Client {_format_name(culprit.client)} {act}{node} {time_text[culprit.began]}, although {join_words(clauses)}."
     )
 
 
 def describe_act(operation: Operation) -> str:
     """Return what a client did or tried, such as `read 41` or `swapped 41 for 44`."""
     if operation.found:
-        return f"found {_show(operation.found[0])} in a swap"
+        return f"found {_format_value(operation.found[0])} in a swap"
     if operation.function == "cas":
-        return f"swapped {_show(operation.value[0])} for {_show(operation.value[1])}"
-    return f"{ {'write': 'wrote', 'add': 'added'}.get(operation.function, 'read') } {_show(operation.value)}"
+        return f"swapped {_format_value(operation.value[0])} for {_format_value(operation.value[1])}"
+    return f"{ {'write': 'wrote', 'add': 'added'}.get(operation.function, 'read') } {_format_value(operation.value)}"
 
 
 def _name_write(operation: Operation) -> str:
     if operation.function == "cas":
-        return f"the swap of {_show(operation.value[0])} for {_show(operation.value[1])}"
-    return f"the {operation.function} of {_show(operation.value)}"
+        return f"the swap of {_format_value(operation.value[0])} for {_format_value(operation.value[1])}"
+    return f"the {operation.function} of {_format_value(operation.value)}"
 
 
-def _show(value: Any) -> str:
-    return "nothing" if value is None else _show_name(json.dumps(value, default=str))
+def _format_value(value: Any) -> str:
+    return "nothing" if value is None else _format_name(json.dumps(value, default=str))
 
 
-def _show_name(name: int | str) -> str:
+def _format_name(name: int | str) -> str:
     return clean_line(name, MAX_SHOWN_LENGTH)

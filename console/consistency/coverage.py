@@ -41,13 +41,13 @@ class FaultCoverage:
         # A fault is seen up to one look late, and its target may have served nothing since.
         recent = {*served, *self._served_before}
         self._served_before = served
-        faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_met(fault, recent))]
+        faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_covered(fault, recent))]
         in_force = {each.id for each in injections if each.state in _IN_FORCE}
         self._unmatched_faults = []
         for fault in faults:
             if not any(each.id in in_force for each in fault):
                 self.unmet.append(_describe_fault(fault))
-            elif not _is_met(fault, served):
+            elif not _is_covered(fault, served):
                 self._unmatched_faults.append(fault)
 
     def finish(self) -> None:
@@ -63,7 +63,7 @@ class FaultCoverage:
         return f"{self.unmet[0]} met no operation, because no key of the check was led there{overflow_text}"
 
 
-def _is_met(fault: Sequence[Injection], served: Collection[str]) -> bool:
+def _is_covered(fault: Sequence[Injection], served: Collection[str]) -> bool:
     return any(each.component in served for each in fault)
 
 

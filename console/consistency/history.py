@@ -163,7 +163,7 @@ class History:
             starts = [
                 Operation("", "write", initial, OperationOutcome.DONE, START_MOMENT, START_MOMENT, key) for key in keys
             ]
-        analysis = check_history([*operations, *starts], self._model, budget, self._word_moments, may_overdraw)
+        analysis = check_history([*operations, *starts], self._model, budget, self._format_times, may_overdraw)
         evidence = tuple(each for each in analysis.evidence if each.began != START_MOMENT)
         return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
 
@@ -217,7 +217,7 @@ class History:
         """Return the line of an operation's `began` or `ended`, and its seconds if the file has times."""
         return self._lines[int(moment)], self._times[int(moment)] if self._has_times else None
 
-    def _word_moments(self, moments: Collection[float]) -> dict[float, str]:
+    def _format_times(self, moments: Collection[float]) -> dict[float, str]:
         events = [moment for moment in moments if moment != START_MOMENT]
         if self._has_times:
             by_seconds = word_seconds([self._times[int(moment)] for moment in events])

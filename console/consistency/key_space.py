@@ -92,7 +92,7 @@ class KeySpace:
                 await self._raw_client.read_region(start)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                while await self._find_unled():
+                while await self._note_stores_without_leader():
                     await self._spread_leaders()
                     await asyncio.sleep(SPREAD_STEP_S)
 
@@ -109,7 +109,7 @@ class KeySpace:
                     faults = [each for each in await journal.list_live() if each.kind not in BACKGROUND_KINDS]
                     if any(not each.state.undone for each in faults):
                         self.unled = ()  # A lack of leaders is then the fault's doing, and would betray a secret one.
-                    elif await self._find_unled():
+                    elif await self._note_stores_without_leader():
                         await self._spread_leaders()
 
     async def remove(self) -> None:
@@ -180,7 +180,7 @@ class KeySpace:
                 raise PlatformError(f"the stores answer no raw read of API V1 ({result.error})")
             await asyncio.sleep(keys.RETRY_S)
 
-    async def _find_unled(self) -> bool:
+    async def _note_stores_without_leader(self) -> bool:
         """Note the stores that lead none of the keys, and return whether there are any."""
         stores = await self._list_serving()
         if self.sql:

@@ -71,7 +71,7 @@ class CheckProcess:
 
     async def run(self, commands: asyncio.StreamReader) -> CheckState:
         """Do what was ordered, and return the last state."""
-        helpers = [asyncio.create_task(self._obey(commands)), asyncio.create_task(self._keep_reporting())]
+        helpers = [asyncio.create_task(self._follow_commands(commands)), asyncio.create_task(self._keep_reporting())]
         try:
             if not self._config.only_removes:
                 await self._keys.claim()
@@ -94,7 +94,7 @@ class CheckProcess:
         """End the check in order."""
         self._stop.set()
 
-    async def _obey(self, commands: asyncio.StreamReader) -> None:
+    async def _follow_commands(self, commands: asyncio.StreamReader) -> None:
         """A line says whether reads are stale. The end of the input ends the check, as when the console dies."""
         while line := await commands.readline():
             if line.strip() == CONCLUDE_LINE:

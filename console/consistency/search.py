@@ -97,11 +97,11 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     for can_repeat in repeat_choices:
         stuck = _Search(certain, unknown, can_repeat, budget).count_placed()
         if stuck < len(certain):
-            return _cut_down(certain, stuck, unknown, can_repeat, budget)
+            return _shrink_history(certain, stuck, unknown, can_repeat, budget)
     return []
 
 
-def _cut_down(
+def _shrink_history(
     certain: list[Operation], stuck: int, unknown: list[Operation], can_repeat: bool, budget: StepBudget
 ) -> list[Operation]:
     """Return the operations that contradict each other whether or not the other writes took effect in their time."""

@@ -67,7 +67,7 @@ def list_crashes(
         if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
             continue
         if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered, cluster):
-            crashes.append(Crash(component, t, CrashLog(_describe_wordless_end(end))))
+            crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
 
@@ -91,7 +91,7 @@ def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster
     )
 
 
-def _describe_wordless_end(end: Finding) -> str:
+def _describe_exit_without_log(end: Finding) -> str:
     if end.fault is FaultWord.MEMORY:
         return "the kernel killed it for lack of memory"
     return f"it {end.other}, and no fault ordered that"

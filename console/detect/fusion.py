@@ -117,7 +117,7 @@ class Fusion:
         for episode in sorted(self._recent, key=_rank_episode):
             name = episode.finding.component
             matched_rule, new_cause = _choose_cause(episode, (*by_component[name], *self._causes[-MAX_RIVALS:]), t)
-            if new_cause is None and _can_found(episode):
+            if new_cause is None and _can_be_root(episode):
                 matched_rule = MatchRule.OWN
                 new_cause = Cause(episode)
                 self._causes.append(new_cause)
@@ -271,7 +271,7 @@ def _rank_episode(episode: Episode) -> _EpisodeRank:
     )
 
 
-def _can_found(episode: Episode) -> bool:
+def _can_be_root(episode: Episode) -> bool:
     """Return whether an episode may open an incident.
 
     Slowness may outlast a cause for reasons of its own, such as leaders that have not spread again. A stall has no

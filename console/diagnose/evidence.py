@@ -123,7 +123,7 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     evidence = read_findings(incident, cluster, component)
     _add_signals(evidence, cluster, blind)
     _weaken_rough_cap(evidence, incident)
-    _add_what_is_well(evidence, cluster, incident.began)
+    _add_healthy_signs(evidence, cluster, incident.began)
     _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
     for clue, outranked in load_tables()["outranks"].items():
         if clue in evidence.clues:
@@ -181,7 +181,7 @@ def _weaken_rough_cap(evidence: Evidence, incident: Incident) -> None:
         evidence.weak.add(Symptom.CAPPED)
 
 
-def _add_what_is_well(evidence: Evidence, cluster: Cluster, began: float) -> None:
+def _add_healthy_signs(evidence: Evidence, cluster: Cluster, began: float) -> None:
     clues = evidence.clues
     name = evidence.component
     if name in cluster.instances and cluster.instances[name].state != "unobservable":  # an exit would be a fact

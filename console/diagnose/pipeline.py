@@ -109,14 +109,16 @@ class DiagnosisPipeline:
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
         self._all_evaluated_at = self.cluster.t if everyone else self._all_evaluated_at
-        felt = [incident for incident in self.detection.incidents if _is_felt(incident)]
+        felt = [incident for incident in self.detection.incidents if _affects_clients(incident)]
         for incident in self.detection.incidents:
             previous = self._diagnosed_incidents.get(incident.id)
             if previous and previous.incident is incident and (incident.ended is not None or not everyone):
                 continue
             hypotheses = self._rank_hypotheses(incident, previous)
             start = self._known_starts.get(incident.id)
-            is_elsewhere = not _is_felt(incident) and any(_is_felt_during(other, incident) for other in felt)
+            is_elsewhere = not _affects_clients(incident) and any(
+                _affects_clients_during(other, incident) for other in felt
+            )
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
             diagnosed_incident = DiagnosedIncident(incident, diagnosis, is_elsewhere)
             has_changed = has_changed or diagnosed_incident != previous
@@ -144,11 +146,11 @@ class DiagnosisPipeline:
         return before.hypotheses if before.confidence >= SURE_CONFIDENCE and is_weaker else hypotheses
 
 
-def _is_felt(incident: Incident) -> bool:
+def _affects_clients(incident: Incident) -> bool:
     return any(finding.symptom in CLIENT_SYMPTOMS and not finding.is_left_over for finding in incident.findings)
 
 
-def _is_felt_during(other: Incident, incident: Incident) -> bool:
+def _affects_clients_during(other: Incident, incident: Incident) -> bool:
     """Return whether clients suffered from another incident while this one was open."""
     ended_at = math.inf if incident.ended is None else incident.ended
     symptoms = (f for f in other.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)

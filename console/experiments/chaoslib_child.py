@@ -196,11 +196,11 @@ class ToolkitServer:
     def handle_question(self, question: Mapping[str, Any]) -> None:
         """Answer a question, in a thread of its own unless all others must wait for it."""
         if question["op"] in ("check", "open", "close"):
-            self._answer_question(question)
+            self._handle_request(question)
         else:
-            threading.Thread(target=self._answer_question, args=(question,), daemon=True).start()
+            threading.Thread(target=self._handle_request, args=(question,), daemon=True).start()
 
-    def _answer_question(self, question: Mapping[str, Any]) -> None:
+    def _handle_request(self, question: Mapping[str, Any]) -> None:
         from chaoslib.exceptions import InterruptExecution
 
         operation: Callable[[Mapping[str, Any]], dict[str, Any]] = getattr(self, f"_{question['op']}")

@@ -142,7 +142,7 @@ class ToolkitProcess:
         assert process.stdin is not None, "it was started with a pipe"
         try:
             process.stdin.write(json.dumps({"id": number, **question}, default=str).encode() + b"\n")
-            with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_answers` reports
+            with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_responses` reports
                 await process.stdin.drain()
             async with asyncio.timeout(seconds + 5):  # the library enforces the activity's own deadline
                 reply: Mapping[str, Any] = await answer
@@ -174,12 +174,12 @@ class ToolkitProcess:
             limit=_MAX_ANSWER_BYTES,
         )
         self._reader_tasks = [
-            asyncio.create_task(self._read_answers(process), name="chaoslib answers"),
+            asyncio.create_task(self._read_responses(process), name="chaoslib answers"),
             asyncio.create_task(self._read_errors(process), name="chaoslib stderr"),
         ]
         return process
 
-    async def _read_answers(self, process: asyncio.subprocess.Process) -> None:
+    async def _read_responses(self, process: asyncio.subprocess.Process) -> None:
         assert process.stdout is not None, "it was started with a pipe"
         async for line in process.stdout:
             with contextlib.suppress(ValueError, TypeError, AttributeError):  # an activity may print to this pipe too

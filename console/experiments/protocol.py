@@ -225,11 +225,11 @@ class Execution:
         first = len(state.samples)
         self._ramp.begin()
         await self._wait_for(experiment.baseline_s)
-        await self._wait_out_doubt()
+        await self._wait_for_unsure_incidents()
         state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
         if not state.unsteady:
             first = await self._wait_for_steady_rate(first)
-            await self._wait_out_doubt()
+            await self._wait_for_unsure_incidents()
             state.unsteady = criteria.list_deviations(state.samples[first:], experiment.limits)
             if drift := describe_drift(state.samples[first:]):
                 state.unsteady.append(f"{drift}, also after {MAX_SETTLING_S:g} s")
@@ -242,7 +242,7 @@ class Execution:
             return False
         return not (experiment.canary and experiment.breaks) or await self._write_canary()
 
-    async def _wait_out_doubt(self) -> None:
+    async def _wait_for_unsure_incidents(self) -> None:
         """Wait while the newest sample has an incident that is not sure. Most end at once, and the others get sure."""
         deadline = self._context.now() + MAX_SETTLING_S
         while any(sample.deviating for sample in self.state.samples[-1:]) and self._context.now() < deadline:

@@ -196,12 +196,12 @@ def _is_majority_only_unheard(cluster: Cluster) -> bool:
     if role is None:
         return False
     is_delayed = is_console_delayed(cluster)
-    unheard = {name for name in list_silent(cluster) if is_delayed or _has_beaten_since_silence(cluster, name)}
+    unheard = {name for name in list_silent(cluster) if is_delayed or _has_heartbeat_since_silence(cluster, name)}
     components = evaluate_components(cluster, role)
     return sum(h.condition is Condition.LOST and h.name not in unheard for h in components) * 2 <= len(components)
 
 
-def _has_beaten_since_silence(cluster: Cluster, name: str) -> bool:
+def _has_heartbeat_since_silence(cluster: Cluster, name: str) -> bool:
     """Return whether a store that PD calls Up has sent a heartbeat after its port fell silent."""
     pd = cluster.stores[name].pd if name in cluster.stores else None
     silent_since = cluster.get_port_probe(name).down_since
@@ -213,14 +213,14 @@ def _has_beaten_since_silence(cluster: Cluster, name: str) -> bool:
 def has_fresh_answers(cluster: Cluster) -> bool:
     """Return whether every store, and more than half of PD's members, answered a moment ago: then the state of the
     cluster is known, however late a busy machine lets the console look. A store that is down owes no answer."""
-    stores = [_find_last_answer(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
+    stores = [_find_last_response(cluster, s) for s in cluster.stores.values() if not is_down(cluster, s.name)]
     members = [max((p.last_ok or 0.0 for p in cluster.get_probes(n).values()), default=0.0) for n in cluster.members]
     oldest = cluster.t - FRESH_S
     is_pd_heard = not members or sum(t >= oldest for t in members) * 2 > len(members)
     return bool(stores) and min(stores) >= oldest and is_pd_heard
 
 
-def _find_last_answer(cluster: Cluster, store: Store) -> float:
+def _find_last_response(cluster: Cluster, store: Store) -> float:
     """Return when a store answered last; for one that cannot be asked itself, when PD last described it."""
     status = cluster.get_port_probe(store.name)
     if not status.at and store.pd is not None:

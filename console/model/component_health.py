@@ -117,7 +117,7 @@ def evaluate_member(cluster: Cluster, name: str) -> ComponentHealth:
     condition, why = instance or port or _evaluate_by_others(cluster, name) or _NEVER_HEARD
     if condition is Condition.WELL and _never_answered_as_pd(cluster.get_probes(name)):
         return ComponentHealth(name, Role.PD, Condition.UNKNOWN, "its port answers, and not as PD does")
-    if condition is not Condition.LOST and (doubting_members := _list_doubting(cluster, name)):
+    if condition is not Condition.LOST and (doubting_members := _list_members_reporting_unhealthy(cluster, name)):
         return ComponentHealth(name, Role.PD, Condition.ILL, _format_views(doubting_members, "unhealthy"))
     return ComponentHealth(name, Role.PD, condition, why)
 
@@ -273,7 +273,7 @@ def _format_views(members: list[str], view: str) -> str:
     return f"{', '.join(members)} call{'s' if len(members) == 1 else ''} it {view}"
 
 
-def _list_doubting(cluster: Cluster, name: str) -> list[str]:
+def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
     """List the members that call another one unhealthy, where they are the majority of those with a view that answer.
 
     A member that is cut off itself calls all others unhealthy.

@@ -51,10 +51,10 @@ def keep_owner(folder: Path) -> Iterator[None]:
         if os.geteuid() == 0 and folder.exists() and (owner := folder.stat()).st_uid != 0:
             for _, folders, files, parent in os.fwalk(os.path.realpath(folder)):
                 for name in (*folders, *files):
-                    _hand_over(name, parent, owner, began)
+                    _change_owner(name, parent, owner, began)
 
 
-def _hand_over(name: str, parent: int, owner: os.stat_result, since: float) -> None:
+def _change_owner(name: str, parent: int, owner: os.stat_result, since: float) -> None:
     """The user may have linked another file of root's into the folder, and must not get that one."""
     try:
         entry = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)

@@ -109,7 +109,7 @@ class OwnLoadProcess:
         self._traffic.take_tick()
         self._report(LoadPhase.RUNNING)
         await self._run_until_stopped(
-            self._traffic.run(), self._keep_reporting(), self._obey_faults(), self._keys.keep_spreading()
+            self._traffic.run(), self._keep_reporting(), self._apply_faults(), self._keys.keep_spreading()
         )
 
     async def _run_until_stopped(self, *works: Coroutine[Any, Any, object]) -> None:
@@ -142,7 +142,7 @@ class OwnLoadProcess:
                 self._served_count += tick.count
                 self._report(LoadPhase.RUNNING, tick)
 
-    async def _obey_faults(self) -> None:
+    async def _apply_faults(self) -> None:
         while True:
             await asyncio.sleep(FAULT_POLL_S)
             fault = self._files.read_fault(self._config.run)

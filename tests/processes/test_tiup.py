@@ -287,7 +287,7 @@ def test_a_process_that_is_ending_shows_no_limits(
 
 
 def test_the_folder_of_a_connection_ends_with_a_killed_console() -> None:
-    program = "from console.platforms.processes import ssh; print(ssh._make_passing_folder()[0], flush=True); input()"
+    program = "from console.platforms.processes import ssh; print(ssh._make_temporary_folder()[0], flush=True); input()"
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as console:
         folder = Path(console.stdout.readline().decode().strip())
         assert folder.is_dir()

@@ -23,7 +23,7 @@ PERIOD_S = 0.1  # between two requests to a member that answers
 REFUSED_PERIOD_S = 1.0  # A follower writes each refusal to its log.
 
 
-class _Answer(NamedTuple):
+class _Response(NamedTuple):
     """A timestamp, and the member that gave it."""
 
     timestamp: int
@@ -39,7 +39,7 @@ class TimestampChecker(Checker):
         super().__init__(config, lab, clients)
         self._cluster_id = 0
         self._members: list[str] = []
-        self._highest = _Answer(0, "")
+        self._highest = _Response(0, "")
         self._answer_count = 0
         self._responding_members: set[str] = set()
         self._violation_count = 0
@@ -51,9 +51,9 @@ class TimestampChecker(Checker):
         self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
 
     async def watch(self) -> None:
-        await asyncio.gather(*map(self._keep_asking, self._members))
+        await asyncio.gather(*map(self._poll_timestamps, self._members))
 
-    async def _keep_asking(self, member: str) -> None:
+    async def _poll_timestamps(self, member: str) -> None:
         while True:
             # Answers that arrive while this request is on its way are concurrent with it, and may be greater.
             earlier_timestamp = self._highest
@@ -63,10 +63,10 @@ class TimestampChecker(Checker):
                 self._last_failure = str(error)
                 await asyncio.sleep(REFUSED_PERIOD_S)
             else:
-                self._add_answer(_Answer(timestamp, member), earlier_timestamp)
+                self._add_response(_Response(timestamp, member), earlier_timestamp)
                 await asyncio.sleep(PERIOD_S)
 
-    def _add_answer(self, response: _Answer, earlier: _Answer) -> None:
+    def _add_response(self, response: _Response, earlier: _Response) -> None:
         self._answer_count += 1
         self._responding_members.add(response.member)
         self._highest = max(self._highest, response)

@@ -15,46 +15,46 @@ Configuration = Mapping[str, Any] | None
 
 def stores_up(configuration: Configuration = None) -> int:
     """Return the number of stores that answer and that PD reports as Up."""
-    return int(_measured("stores", configuration))
+    return int(_read_measure("stores", configuration))
 
 
 def members_answering(configuration: Configuration = None) -> int:
     """Return the number of PD members that answer."""
-    return int(_measured("members", configuration))
+    return int(_read_measure("members", configuration))
 
 
 def coverage_percent(configuration: Configuration = None) -> float:
     """Return the share of regions that have a leader."""
-    return _measured("coverage_percent", configuration)
+    return _read_measure("coverage_percent", configuration)
 
 
 def throughput(configuration: Configuration = None) -> float:
     """Return the operations per second of the client's last interval."""
-    return _measured("ops", configuration)
+    return _read_measure("ops", configuration)
 
 
 def latency_ms(configuration: Configuration = None) -> float:
     """Return the mean latency of the client's last interval."""
-    return _measured("latency_ms", configuration)
+    return _read_measure("latency_ms", configuration)
 
 
 def errors_percent(configuration: Configuration = None) -> float:
     """Return the share of failed operations in the client's last interval."""
-    return _measured("errors_percent", configuration)
+    return _read_measure("errors_percent", configuration)
 
 
 def level(configuration: Configuration = None) -> str:
     """Return GREEN, YELLOW, ORANGE, RED or BLIND."""
-    return str(_status(configuration)["level"])
+    return str(_read_status(configuration)["level"])
 
 
-def _status(configuration: Configuration) -> Any:
+def _read_status(configuration: Configuration) -> Any:
     return console(["status", "--workload"], configuration, ok=(0, 1))
 
 
-def _measured(name: str, configuration: Configuration) -> float:
+def _read_measure(name: str, configuration: Configuration) -> float:
     for _ in range(LOOKS):
-        value = _status(configuration)["measured"].get(name)
+        value = _read_status(configuration)["measured"].get(name)
         if value is not None:
             return float(value)
     raise failed(f"{name} could not be measured, at {LOOKS} looks")

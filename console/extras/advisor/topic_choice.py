@@ -118,10 +118,10 @@ def _choose_by_examples(question: Question, view: View | None, ticket: str, *, m
         return Choice(QUESTION_TOPICS[OUTSIDE_TOPIC])
     if best.topic == "repair" and is_how_to and question.faults and view is not None and not _has_incident(view):
         return Choice(QUESTION_TOPICS["faults"], NAMED_FAULT)  # nothing is to be repaired, so the kind is meant
-    return _hold_against_manual(question, matches, may_guess=may_guess)
+    return _compare_with_manual(question, matches, may_guess=may_guess)
 
 
-def _hold_against_manual(question: Question, matches: Sequence[Match], *, may_guess: bool) -> Choice:
+def _compare_with_manual(question: Question, matches: Sequence[Match], *, may_guess: bool) -> Choice:
     """Return the best match, unless the question has words that it does not explain, or the next is as good."""
     best = matches[0]
     unexplained_words = load_index().find_unexplained_words(question.text, best)

@@ -120,7 +120,7 @@ async def serve_status(
         await runner.cleanup()
 
 
-class _TooMuchAtOnceError(Exception):
+class _OverloadError(Exception):
     """The requests that are being read take too much memory together."""
 
 
@@ -164,7 +164,7 @@ class Endpoints:
             return web.Response(status=401)
         except caps.ExcessError:
             return web.Response(status=413)
-        except _TooMuchAtOnceError:
+        except _OverloadError:
             return web.Response(status=429, headers={"Retry-After": "30"})
         except TimeoutError:
             return web.Response(status=408)
@@ -177,7 +177,7 @@ class Endpoints:
         return web.Response(status=reply.status) if reply.body is None else web.json_response(reply.body)
 
     async def _read_body(self, request: web.Request, parts: list[bytes]) -> bytes:
-        """Read the whole body into `parts`, and return it. Raises ExcessError, _TooMuchAtOnceError, TimeoutError."""
+        """Read the whole body into `parts`, and return it. Raises ExcessError, _OverloadError, TimeoutError."""
         if request.headers.get("Content-Encoding", "identity") != "identity":
             raise caps.ExcessError("compressed")
         cap = self._larger.get(request.path, caps.WEBHOOK_BODY)
@@ -190,7 +190,7 @@ class Endpoints:
                 parts.append(part)
                 self._held_bytes += len(part)
                 if self._held_bytes > MAX_HELD_BYTES:
-                    raise _TooMuchAtOnceError
+                    raise _OverloadError
         return b"".join(parts)
 
     def _is_too_frequent(self, address: str) -> bool:

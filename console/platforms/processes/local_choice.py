@@ -71,18 +71,18 @@ async def _place_servers(
     new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
     located_instances = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
     responses = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
-    placed_instances += _pair_answers(new, responses)
+    placed_instances += _pair_responses(new, responses)
     silent = [server for server, response in zip(new, responses, strict=True) if not response.cluster_id]
     if not silent or _choose_clusters(_map_tags(placed_instances), tag):
         return placed_instances, []
     # Only a member that has not answered can be of the wanted cluster, so it is worth the wait.
     responses = await wait_for_cluster_ids(client, [located_instances[server.process] for server in silent])
-    return placed_instances + _pair_answers(silent, responses), [
+    return placed_instances + _pair_responses(silent, responses), [
         response.failure for response in responses if response.failure
     ]
 
 
-def _pair_answers(members: Sequence[LocalServer], responses: Sequence[ClusterIdResponse]) -> list[_PlacedServer]:
+def _pair_responses(members: Sequence[LocalServer], responses: Sequence[ClusterIdResponse]) -> list[_PlacedServer]:
     pairs = zip(members, responses, strict=True)
     return [_PlacedServer(response.cluster_id, member) for member, response in pairs if response.cluster_id]
 

@@ -132,7 +132,7 @@ class SshShell(Shell):
     async def _log_in(self) -> None:
         """Make the connection. Raises PlatformError with the cause."""
         if not self._folder:
-            self._folder, self._lifeline = await asyncio.to_thread(_make_passing_folder)
+            self._folder, self._lifeline = await asyncio.to_thread(_make_temporary_folder)
         code, output, errors = await self._call_host("exec sh -s", "")
         while code == SSH_FAILED and self._drop_unknown_setting(errors):
             code, output, errors = await self._call_host("exec sh -s", "")
@@ -234,7 +234,7 @@ def _explain_key(key: Path) -> str:
     return f"permission denied for the key {quoted_key}; look at that user's authorized_keys, and at the log of sshd"
 
 
-def _make_passing_folder() -> tuple[str, int]:
+def _make_temporary_folder() -> tuple[str, int]:
     """Return a private folder, and a descriptor with whose end it is removed, also if the console is killed."""
     parent = tempfile.gettempdir()
     is_usable = len(parent) <= MAX_SOCKET_FOLDER_LENGTH and re.fullmatch(r"[\w/.-]+", parent, re.ASCII)

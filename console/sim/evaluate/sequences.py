@@ -169,7 +169,7 @@ def run_sequence(seed: int) -> SequenceResult:
             kind = "stated"
             is_right = is_named and reported is not None and abs(reported.incident.began - step.began) <= limit_s
         else:
-            is_felt = _is_felt(step, steps[0].began, run.pipeline.cluster.workload.intervals)
+            is_felt = _affects_clients(step, steps[0].began, run.pipeline.cluster.workload.intervals)
             kind = "felt" if is_felt else "unfelt"
             is_right = is_named
         counts.update((kind, f"{kind}_right") if is_right else (kind,))
@@ -193,7 +193,7 @@ def _describe_incident(diagnosed: DiagnosedIncident) -> str:
     return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed.incident.began:.1f} s"
 
 
-def _is_felt(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
+def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:
     """Return whether the clients got less or waited longer in the second half of a fault than before any fault."""
     before = [i for i in intervals if i.t < first_fault_t]
     during = [i for i in intervals if (step.began + step.until) / 2 < i.t <= step.until]

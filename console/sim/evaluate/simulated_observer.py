@@ -238,7 +238,7 @@ class SimObserver:
             def handle_outcome(outcome: Outcome) -> None:
                 if poll.kind in ("ping", "direct"):
                     self._repeated_actions.note_response(member.name, outcome)
-                self.emit(member.name, poll.kind, _reduce_answer(poll, outcome))
+                self.emit(member.name, poll.kind, _reduce_response(poll, outcome))
                 if index + 1 < len(polls):
                     send_request(index + 1, began)
                 else:
@@ -348,7 +348,7 @@ def _reduce_as_recorder(kind: str, data: Any) -> Any:
     return kept
 
 
-def _reduce_answer(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
+def _reduce_response(poll: _ObserverPoll, outcome: Outcome) -> dict[str, Any]:
     if "error" in outcome:
         return outcome
     if poll.reducer is None:

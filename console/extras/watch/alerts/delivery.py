@@ -48,13 +48,13 @@ def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
 
 def _read_detail(text: str) -> str:
     if answer := _ANSWER_LINE.fullmatch(text):
-        message = " ".join(_decode_answer(answer[1]).split())
+        message = " ".join(_decode_response(answer[1]).split())
         return "" if message.startswith("<") else message[:MAX_ANSWER_LENGTH]
     error = _CONNECTION_ERROR.search(text) if "Exception" in text else None
     return next(filter(None, error.groups()), "").strip().lower() if error else ""
 
 
-def _decode_answer(text: str) -> str:
+def _decode_response(text: str) -> str:
     """Return the text of an answer that was logged as Python writes bytes."""
     try:
         raw = ast.literal_eval(text)
