@@ -316,7 +316,7 @@ def _convert_quantities(tables: dict[str, object]) -> None:
                 fields[name] = int(number) if number.is_integer() else number
 
 
-def check_settings(settings: Settings, where: str) -> None:
+def check_settings(settings: Settings, location: str) -> None:
     """Check the limits that types cannot express. Raises SettingsError."""
     problems = (
         (0.2 <= settings.observe.poll <= 60, "observe.poll must be 0.2 to 60 seconds"),
@@ -360,10 +360,10 @@ def check_settings(settings: Settings, where: str) -> None:
         ),
         (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
     )
-    _check_abort_conditions(settings.safety.abort_if, where)
+    _check_abort_conditions(settings.safety.abort_if, location)
     for ok, message in problems:
         if not ok:
-            raise SettingsError(f"{where}: {message}")
+            raise SettingsError(f"{location}: {message}")
 
 
 def _is_repository_name(name: str) -> bool:
@@ -379,7 +379,7 @@ def _is_complete_application(discord: DiscordSettings) -> bool:
     return key and all(i.isascii() and i.isdecimal() for i in ids)
 
 
-def _check_abort_conditions(texts: list[str], where: str) -> None:
+def _check_abort_conditions(texts: list[str], location: str) -> None:
     if texts == SafetySettings().abort_if:
         return
     from console.model.abort_conditions import AbortError, parse_condition
@@ -388,4 +388,4 @@ def _check_abort_conditions(texts: list[str], where: str) -> None:
         try:
             parse_condition(text)
         except AbortError as error:
-            raise SettingsError(f"{where}: safety.abort_if: {error}") from error
+            raise SettingsError(f"{location}: safety.abort_if: {error}") from error

@@ -73,15 +73,15 @@ def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, instances=instances)
 
 
-def _update_instance(before: Instance | None, row: Mapping[str, Any], service: str, t: float) -> Instance:
+def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], service: str, t: float) -> Instance:
     state = str(row.get("state", "unknown"))
     networks = row.get("networks")
     reason = str(row.get("reason") or "")
-    base = before or Instance(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
+    base = old_instance or Instance(name=str(row["name"]), service=service, role=Role.OTHER, since=t)
     limits = row.get("limits")
     labels = row.get("labels")
     addresses = row.get("addresses")
-    was_recreated = before is not None and before.id and row.get("id") and str(row["id"]) != before.id
+    was_recreated = old_instance is not None and old_instance.id and row.get("id") and str(row["id"]) != old_instance.id
     exit_code = row.get("exit_code")
     if not isinstance(exit_code, int):
         exit_code = None if reason else base.exit_code  # a reason stands in place of a code
@@ -200,14 +200,14 @@ def fold_crash_log(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, crashes=(*cluster.crashes[-MAX_EVENTS + 1 :], crash))
 
 
-def _find_end(cluster: Cluster, instance: Instance, noticed: float) -> float:
-    """Return the time of an instance's latest end up to `noticed`."""
-    ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed]
-    if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed:
+def _find_end(cluster: Cluster, instance: Instance, noticed_at: float) -> float:
+    """Return the time of an instance's latest end up to `noticed_at`."""
+    ends = [e.t for e in cluster.events if e.service == instance.service and e.action == "die" and e.t <= noticed_at]
+    if instance.state in (*ENDED_STATES, "restarting") and instance.since <= noticed_at:
         is_reported = bool(ends) and ends[-1] >= (instance.started_at or 0.0)
         if not is_reported:  # no event tells of an end before the session
             ends.append(instance.since)
-    return max(ends, default=noticed)
+    return max(ends, default=noticed_at)
 
 
 def fold_stats(cluster: Cluster, obs: Observation) -> Cluster:
@@ -238,25 +238,25 @@ _STATS_COUNTERS = (
 )
 
 
-def _calculate_rates(before: InstanceStats | None, now: InstanceStats) -> InstanceStats:
-    if before is None or now.at <= before.at or now.cpu_total_ns < before.cpu_total_ns:
+def _calculate_rates(old_stats: InstanceStats | None, now: InstanceStats) -> InstanceStats:
+    if old_stats is None or now.at <= old_stats.at or now.cpu_total_ns < old_stats.cpu_total_ns:
         return now
-    seconds = now.at - before.at
+    seconds = now.at - old_stats.at
     return replace(
         now,
-        cpu_pct=(now.cpu_total_ns - before.cpu_total_ns) / seconds / 1e7,
-        throttled_pct=max(0, now.throttled_ns - before.throttled_ns) / seconds / 1e7,
-        rx_rate=max(0, now.rx_bytes - before.rx_bytes) / seconds,
-        tx_rate=max(0, now.tx_bytes - before.tx_bytes) / seconds,
-        written_rate=max(0, now.disk_written - before.disk_written) / seconds,
+        cpu_pct=(now.cpu_total_ns - old_stats.cpu_total_ns) / seconds / 1e7,
+        throttled_pct=max(0, now.throttled_ns - old_stats.throttled_ns) / seconds / 1e7,
+        rx_rate=max(0, now.rx_bytes - old_stats.rx_bytes) / seconds,
+        tx_rate=max(0, now.tx_bytes - old_stats.tx_bytes) / seconds,
+        written_rate=max(0, now.disk_written - old_stats.disk_written) / seconds,
     )
 
 
 def fold_forgotten(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `forgotten`: the name of a server or a source that has left, or of a server that has lost its port."""
 
-    def drop(known: Mapping[str, T]) -> dict[str, T]:
-        return {name: value for name, value in known.items() if name != obs.data}
+    def drop(known_entries: Mapping[str, T]) -> dict[str, T]:
+        return {name: value for name, value in known_entries.items() if name != obs.data}
 
     members = {
         name: replace(member, health=drop(member.health), health_since=drop(member.health_since))

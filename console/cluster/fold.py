@@ -118,15 +118,15 @@ def _fold_check(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, consistency=check, earlier_checks=earlier_checks)
 
 
-def _continue_check(before: CheckState, state: CheckState) -> CheckState:
+def _continue_check(old_state: CheckState, state: CheckState) -> CheckState:
     """Return the new state of a check together with what its earlier states have told."""
-    recorded = before.recorded
+    recorded = old_state.recorded
     if state.ticks:
         recorded = (state.ticks[0].began if recorded is None else recorded[0], state.ticks[-1].ended)
     return replace(
         state,
-        ticks=(*before.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
-        was_stale=before.was_stale or (state.stale_reads and before.analysis.verdict is not Verdict.VIOLATED),
+        ticks=(*old_state.ticks, *state.ticks)[-MAX_CHECK_TICKS:],
+        was_stale=old_state.was_stale or (state.stale_reads and old_state.analysis.verdict is not Verdict.VIOLATED),
         recorded=recorded,
     )
 

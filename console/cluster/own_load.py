@@ -25,8 +25,8 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         state = msgspec.convert(obs.data, OwnLoadState)
     except msgspec.ValidationError:
         return cluster
-    other_instances = {name: each for name, each in cluster.instances.items() if not is_load_run(each.id)}
-    has_generator = any(each.role is Role.LOAD for each in other_instances.values())
+    other_instances = {name: instance for name, instance in cluster.instances.items() if not is_load_run(instance.id)}
+    has_generator = any(instance.role is Role.LOAD for instance in other_instances.values())
     if has_generator or LOAD_COMPONENT in other_instances or not is_load_run(state.run):
         return (
             cluster if len(other_instances) == len(cluster.instances) else replace(cluster, instances=other_instances)
@@ -52,13 +52,13 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
 
 def has_client(cluster: Cluster) -> bool:
     """Return whether the project has a load generator, or the console's own load runs."""
-    return any(each.role is Role.LOAD for each in cluster.instances.values())
+    return any(instance.role is Role.LOAD for instance in cluster.instances.values())
 
 
 def is_serving_load(cluster: Cluster) -> bool:
     """Return whether the newest interval has requests of any client, also of one that the console does not know."""
     load = cluster.workload
-    return not load.finished and any(each.ops >= MIN_SERVED or each.errors for each in load.intervals[-1:])
+    return not load.finished and any(interval.ops >= MIN_SERVED or interval.errors for interval in load.intervals[-1:])
 
 
 def _end_load(load: Workload) -> Workload:
@@ -72,7 +72,7 @@ def _end_load(load: Workload) -> Workload:
 
 def _is_plausible(tick: LoadTick) -> bool:
     figures = (tick.count, tick.errors, tick.spent_us)
-    return math.isfinite(tick.seconds) and tick.seconds >= 0.001 and all(0 <= each < MAX_FIGURE for each in figures)
+    return math.isfinite(tick.seconds) and tick.seconds >= 0.001 and all(0 <= figure < MAX_FIGURE for figure in figures)
 
 
 def _add_tick(load: Workload, t: float, tick: LoadTick, rate: int) -> Workload:

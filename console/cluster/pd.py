@@ -63,19 +63,19 @@ def _read_stores(value: Any) -> tuple[int, ...]:
     return tuple(dict.fromkeys(store for store in ids if store))
 
 
-def _add_change(before: PdRegion | None, region: PdRegion, t: float) -> PdRegion:
+def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRegion:
     """Return the region with its latest change. An unchanged one is the old object, which frames of a replay share."""
-    if before is None:
+    if old_region is None:
         return region
-    had = {*before.voters, *before.learners}
+    had = {*old_region.voters, *old_region.learners}
     has = {*region.voters, *region.learners}
-    change = before.change
-    if region.leader != before.leader and region.leader is not None:
-        change = RegionChange(t, True, before.leader, region.leader)
+    change = old_region.change
+    if region.leader != old_region.leader and region.leader is not None:
+        change = RegionChange(t, True, old_region.leader, region.leader)
     elif had != has:
         change = RegionChange(t, False, min(had - has, default=None), min(has - had, default=None))
     region = replace(region, change=change)
-    return before if region == before else region
+    return old_region if region == old_region else region
 
 
 _HEARTBEAT_TOLERANCE_NS = 1_000_000_000
@@ -217,35 +217,37 @@ def _map_stores_by_id(cluster: Cluster) -> dict[int, Store]:
     return {s.pd.id: s for s in cluster.stores.values() if s.pd is not None}
 
 
-def _rename_store(stores: Mapping[str, Store], store_id: int, name: str, probed: Collection[str]) -> dict[str, Store]:
+def _rename_store(
+    stores: Mapping[str, Store], store_id: int, name: str, probed_names: Collection[str]
+) -> dict[str, Store]:
     """Move PD's data of a store id to a new name.
 
     The name changes when its instance becomes known, or when a second store appears on the same host.
     """
     renamed_stores = dict(stores)
-    for other, store in stores.items():
-        if other == name or store.pd is None or store.pd.id != store_id:
+    for other_name, store in stores.items():
+        if other_name == name or store.pd is None or store.pd.id != store_id:
             continue
         without_pd = replace(store, pd=None)
-        if without_pd == Store(other) and other not in probed:
-            del renamed_stores[other]
+        if without_pd == Store(other_name) and other_name not in probed_names:
+            del renamed_stores[other_name]
         else:
-            renamed_stores[other] = without_pd
+            renamed_stores[other_name] = without_pd
         present = renamed_stores.get(name) or Store(name)
         if present.pd is None:
             renamed_stores[name] = replace(present, pd=store.pd)
     return renamed_stores
 
 
-def _is_older_heartbeat(known: Mapping[int, Store], row: Mapping[str, Any]) -> bool:
+def _is_older_heartbeat(known_stores: Mapping[int, Store], row: Mapping[str, Any]) -> bool:
     beat = _read_int(row.get("last_heartbeat"))
-    store = known.get(int(row["id"]))
+    store = known_stores.get(int(row["id"]))
     before = store.pd.last_heartbeat_ns if store and store.pd else None
     return beat is not None and before is not None and before - beat > _HEARTBEAT_TOLERANCE_NS
 
 
 def _estimate_clock_offset(
-    bound_before: float | None, t: float, rows: list[Mapping[str, Any]], known: Mapping[int, Store]
+    bound_before: float | None, t: float, rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]
 ) -> float | None:
     """Return PD's wall clock minus the session clock: the largest difference seen, as no heartbeat is in PD's future.
 
@@ -253,7 +255,7 @@ def _estimate_clock_offset(
     too high. A heartbeat that is new since the last poll was made after it, which gives an upper limit. If the estimate
     exceeds that limit, PD's clock was set back, and the estimate starts again.
     """
-    if bound_before is not None and bound_before > _find_max_clock_offset(rows, known) + CLOCK_TOLERANCE_S:
+    if bound_before is not None and bound_before > _find_max_clock_offset(rows, known_stores) + CLOCK_TOLERANCE_S:
         bound_before = None
     beats = [b for r in rows if (b := _read_int(r.get("last_heartbeat"))) is not None]
     if not beats:
@@ -262,11 +264,11 @@ def _estimate_clock_offset(
     return bound if bound_before is None else max(bound_before, bound)
 
 
-def _find_max_clock_offset(rows: list[Mapping[str, Any]], known: Mapping[int, Store]) -> float:
+def _find_max_clock_offset(rows: list[Mapping[str, Any]], known_stores: Mapping[int, Store]) -> float:
     """Return the upper limit of PD's clock minus the session clock, from the heartbeats that are new."""
     max_offset = math.inf
     for row in rows:
-        store = known.get(int(row["id"]))
+        store = known_stores.get(int(row["id"]))
         beat = _read_int(row.get("last_heartbeat"))
         before = store.pd if store is not None else None
         if beat is not None and before is not None and before.last_heartbeat_ns and beat > before.last_heartbeat_ns:
@@ -275,14 +277,14 @@ def _find_max_clock_offset(rows: list[Mapping[str, Any]], known: Mapping[int, St
 
 
 def _build_pd_store(
-    before: PdStore | None, row: Mapping[str, Any], address: str, t: float, clock: float | None
+    old_store: PdStore | None, row: Mapping[str, Any], address: str, t: float, clock: float | None
 ) -> PdStore:
     beat = _read_int(row.get("last_heartbeat"))
     state = _read_text(row.get("state"))
-    is_same_state = before is not None and before.state == state
+    is_same_state = old_store is not None and old_store.state == state
     start_s = _read_int(row.get("start"))
-    restarts = before.restarted_at if before else ()
-    if before is not None and before.start_s and (start_s or 0) > before.start_s:
+    restarts = old_store.restarted_at if old_store else ()
+    if old_store is not None and old_store.start_s and (start_s or 0) > old_store.start_s:
         restarts = (*restarts, t)
     return PdStore(
         id=int(row["id"]),
@@ -293,8 +295,8 @@ def _build_pd_store(
         regions=_read_int(row.get("regions")),
         slow_score=_read_int(row.get("slow_score")),
         at=t,
-        beat_at=_date_heartbeat(before, beat, clock),
-        state_since=before.state_since if is_same_state and before else t,
+        beat_at=_date_heartbeat(old_store, beat, clock),
+        state_since=old_store.state_since if is_same_state and old_store else t,
         capacity=_read_size(row, "capacity"),
         available=_read_size(row, "available"),
         version=_read_text(row.get("version")),
@@ -308,7 +310,7 @@ def _build_pd_store(
     )
 
 
-def _date_heartbeat(before: PdStore | None, beat_ns: int | None, clock: float | None) -> float | None:
+def _date_heartbeat(old_store: PdStore | None, beat_ns: int | None, clock: float | None) -> float | None:
     """Return when a heartbeat came, by the session clock.
 
     One from before a jump of PD's clock keeps its time, or has that of the last look, if it came after that.
@@ -316,9 +318,9 @@ def _date_heartbeat(before: PdStore | None, beat_ns: int | None, clock: float | 
     if beat_ns is None or clock is None:
         return None
     beat_at = beat_ns / 1e9 - clock
-    if before is None or before.beat_at is None or beat_ns < (before.last_heartbeat_ns or 0):
+    if old_store is None or old_store.beat_at is None or beat_ns < (old_store.last_heartbeat_ns or 0):
         return beat_at
-    earliest = before.beat_at if beat_ns == before.last_heartbeat_ns else before.at
+    earliest = old_store.beat_at if beat_ns == old_store.last_heartbeat_ns else old_store.at
     return earliest if earliest - beat_at > CLOCK_JUMP_S else beat_at
 
 

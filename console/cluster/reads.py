@@ -34,12 +34,12 @@ def fold_pause(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, reads=replace(cluster.reads, pause_reason=obs.data))
 
 
-def _is_possible(latest: ReadRound) -> bool:
+def _is_possible(latest_round: ReadRound) -> bool:
     return (
-        0 < latest.seconds <= MAX_ROUND_S
-        and 0 < latest.regions <= MAX_SAMPLED_REGIONS
-        and len(latest.stalled) <= latest.regions
-        and len(latest.served) <= latest.regions
-        and 0 <= latest.waited_s < math.inf
-        and all(0 <= read.ms < math.inf for read in latest.served)
+        0 < latest_round.seconds <= MAX_ROUND_S
+        and 0 < latest_round.regions <= MAX_SAMPLED_REGIONS
+        and len(latest_round.stalled) <= latest_round.regions
+        and len(latest_round.served) <= latest_round.regions
+        and 0 <= latest_round.waited_s < math.inf
+        and all(0 <= read.ms < math.inf for read in latest_round.served)
     )

@@ -79,23 +79,23 @@ def fold_sql_servers(cluster: Cluster, obs: Observation) -> Cluster:
     return replace(cluster, sql_servers=kept_servers | servers)
 
 
-def _read_metrics(before: StoreMetrics | None, obs: Observation) -> StoreMetrics:
+def _read_metrics(old_metrics: StoreMetrics | None, obs: Observation) -> StoreMetrics:
     values = {str(k): float(v) for k, v in obs.data.items() if isinstance(v, (int, float)) and not isinstance(v, bool)}
-    if before is None:
+    if old_metrics is None:
         return StoreMetrics(obs.t, values, {})
-    is_restarted = values.get("process_start_time_seconds") != before.values.get("process_start_time_seconds")
-    rates = {} if is_restarted else _calculate_rates(before, values, obs.t)
-    return StoreMetrics(obs.t, values, rates, max(0.0, obs.t - before.at))
+    is_restarted = values.get("process_start_time_seconds") != old_metrics.values.get("process_start_time_seconds")
+    rates = {} if is_restarted else _calculate_rates(old_metrics, values, obs.t)
+    return StoreMetrics(obs.t, values, rates, max(0.0, obs.t - old_metrics.at))
 
 
-def _calculate_rates(before: StoreMetrics, values: Mapping[str, float], t: float) -> dict[str, float]:
-    seconds = t - before.at
+def _calculate_rates(old_metrics: StoreMetrics, values: Mapping[str, float], t: float) -> dict[str, float]:
+    seconds = t - old_metrics.at
     if seconds <= 0:
-        return dict(before.rates)
+        return dict(old_metrics.rates)
     return {
-        k: (v - before.values.get(k, 0.0)) / seconds
+        k: (v - old_metrics.values.get(k, 0.0)) / seconds
         for k, v in values.items()
-        if k in before.values or k in _EVENT_COUNTERS
+        if k in old_metrics.values or k in _EVENT_COUNTERS
     }
 
 
@@ -160,7 +160,7 @@ def add_check_interval(cluster: Cluster, check: CheckState, t: float) -> Cluster
     return replace(cluster, workload=load)
 
 
-def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Interval | None:
+def _count_statements(cluster: Cluster, t: float, latest_time: float | None) -> Interval | None:
     """Return what the TiDBs served; None without a load of SQL, or while a live one has no fresh figures.
 
     A lost one serves nothing.
@@ -171,7 +171,11 @@ def _count_statements(cluster: Cluster, t: float, latest: float | None) -> Inter
     load = cluster.workload
     if not counted_metrics and (live or not load.by_sql):
         return None
-    seconds = t - latest if latest is not None else max((m.seconds for m in counted_metrics), default=MIN_INTERVAL_S)
+    seconds = (
+        t - latest_time
+        if latest_time is not None
+        else max((m.seconds for m in counted_metrics), default=MIN_INTERVAL_S)
+    )
     asked, failed, timed, spent_s = (sum(m.rates.get(name, 0.0) for m in counted_metrics) for name in _SQL_COUNTERS)
     if asked < MIN_SERVED and not _has_served_sql(load, t):
         return None
@@ -206,15 +210,17 @@ def _is_current(metrics: StoreMetrics, t: float, counter: str = "grpc_n") -> boo
     return counter in metrics.rates and t - metrics.at <= 2 * metrics.seconds
 
 
-def _sum_up(counted: list[StoreMetrics], t: float, seconds: float) -> Interval:
-    rates = {name: sum(m.rates.get(name, 0.0) for m in counted) for name in ("grpc_n", "grpc_s", "errors")}
+def _sum_up(counted_metrics: list[StoreMetrics], t: float, seconds: float) -> Interval:
+    rates = {name: sum(m.rates.get(name, 0.0) for m in counted_metrics) for name in ("grpc_n", "grpc_s", "errors")}
     mean_us = 1e6 * rates["grpc_s"] / rates["grpc_n"] if rates["grpc_n"] > 0 else None
     return _build_interval(t, seconds, rates["grpc_n"], rates["errors"], mean_us)
 
 
-def _build_interval(t: float, seconds: float, asked: float, failed: float, mean_us: float | None) -> Interval:
-    failed = min(asked, max(0.0, failed))
-    served_ops = max(0.0, asked - failed)
+def _build_interval(
+    t: float, seconds: float, request_rate: float, error_rate: float, mean_us: float | None
+) -> Interval:
+    error_rate = min(request_rate, max(0.0, error_rate))
+    served_ops = max(0.0, request_rate - error_rate)
     count = round(served_ops * seconds)
     return Interval(
         t=t,
@@ -222,7 +228,7 @@ def _build_interval(t: float, seconds: float, asked: float, failed: float, mean_
         count=count,
         ops=served_ops,
         mean_us=mean_us if count else None,
-        errors=round(failed * seconds),
+        errors=round(error_rate * seconds),
         p99_us=None,
         spent_us=round(count * (mean_us or 0.0)),
     )
@@ -244,7 +250,10 @@ def find_request_start(t: float, response: HttpResponse) -> float:
 
 def add_answer(cluster: Cluster, obs: Observation, endpoint: str, response: HttpResponse) -> Cluster:
     """Return the cluster after one more answer of a component. Only known ones have probes, as a limit."""
-    if not any(obs.src in known for known in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)):
+    if not any(
+        obs.src in components
+        for components in (cluster.stores, cluster.members, cluster.instances, cluster.sql_servers)
+    ):
         return cluster
     probes = cluster.get_probes(obs.src)
     probe = update_probe(probes.get(endpoint, NEVER_PROBED), obs.t, response)

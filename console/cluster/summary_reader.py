@@ -90,16 +90,16 @@ class SummaryReader:
         if seconds > MIN_INTERVAL_S:
             self._append_interval(before, total, t, seconds)
 
-    def _append_interval(self, before: SummaryCounters, total: SummaryRow, t: float, seconds: float) -> None:
-        count = total.count - (before.count or 0)
-        spent_us = self.counters.spent_us - before.spent_us
+    def _append_interval(self, old_counters: SummaryCounters, total: SummaryRow, t: float, seconds: float) -> None:
+        count = total.count - (old_counters.count or 0)
+        spent_us = self.counters.spent_us - old_counters.spent_us
         interval = Interval(
             t=t,
             seconds=seconds,
             count=count,
             ops=count / seconds,
             mean_us=self._calculate_mean(count, spent_us, total.count) if count else None,
-            errors=max(0, self.counters.errors - before.errors),
+            errors=max(0, self.counters.errors - old_counters.errors),
             p99_us=total.p99_us,
             spent_us=spent_us,
         )

@@ -30,7 +30,7 @@ MomentWording = Callable[[Collection[float]], dict[float, str]]
 
 def word_seconds(moments: Collection[float]) -> dict[float, str]:
     """Return `at 12.4 s` for each moment, with the fewest digits that tell them apart."""
-    digits = next((n for n in range(1, 9) if len({round(each, n) for each in moments}) == len(set(moments))), 9)
+    digits = next((n for n in range(1, 9) if len({round(moment, n) for moment in moments}) == len(set(moments))), 9)
     return {moment: f"at {moment:.{digits}f} s" for moment in moments}
 
 
@@ -66,8 +66,10 @@ def check_history(
     by_key: dict[int | str | None, list[Operation]] = {}
     for operation in operations:
         by_key.setdefault(operation.key, []).append(operation)
-    checked_count = sum(each.outcome is OperationOutcome.DONE or bool(each.found) for each in operations)
-    unknown = sum(each.outcome is OperationOutcome.UNKNOWN and each.function != "read" for each in operations)
+    checked_count = sum(operation.outcome is OperationOutcome.DONE or bool(operation.found) for operation in operations)
+    unknown = sum(
+        operation.outcome is OperationOutcome.UNKNOWN and operation.function != "read" for operation in operations
+    )
     undecided_histories = list(by_key.values())
     for _ in range(2):  # every key gets its share first, so that a hard one cannot hide the violation of another
         keys = undecided_histories
@@ -84,7 +86,10 @@ def check_history(
                 violation = None
                 undecided_histories.append(of_key)
             if violation:
-                evidence = {id(each): each for each in (*violation.context, *violation.conflicting, violation.culprit)}
+                evidence = {
+                    id(operation): operation
+                    for operation in (*violation.context, *violation.conflicting, violation.culprit)
+                }
                 reason = _describe_violation(violation, word_moments)
                 return Analysis(
                     Verdict.VIOLATED, reason, tuple(sorted(evidence.values(), key=_GET_BEGAN)), checked_count, unknown
@@ -104,26 +109,36 @@ def check_history(
 
 
 def _is_set(operations: list[Operation], model: Model) -> bool:
-    if write := next((each for each in operations if each.function != "read"), None):
+    if write := next((operation for operation in operations if operation.function != "read"), None):
         return write.function == "add"
-    responses = [each.value for each in operations if each.outcome is OperationOutcome.DONE and each.value is not None]
+    responses = [
+        operation.value
+        for operation in operations
+        if operation.outcome is OperationOutcome.DONE and operation.value is not None
+    ]
     is_expected = model is Model.SET or operations[0].key is not None
     return is_expected and all(isinstance(response, list | tuple) for response in responses)
 
 
 def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str | None:
     """Return why the reads of a history without a contradiction do not show that its writes were kept."""
-    completed_operations = [each for each in chain(*keys) if each.outcome is OperationOutcome.DONE or each.found]
-    reads = [each for each in completed_operations if each.function in ("read", "cas")]
-    functions = {each.function for each in completed_operations}
+    completed_operations = [
+        operation for operation in chain(*keys) if operation.outcome is OperationOutcome.DONE or operation.found
+    ]
+    reads = [operation for operation in completed_operations if operation.function in ("read", "cas")]
+    functions = {operation.function for operation in completed_operations}
     if model is Model.BANK and "transfer" in functions and len(reads) < 2:
         return "A bank was read only once, so no totals can be compared." if reads else "A bank was never read."
     if unread := sum(map(_count_unread_elements, keys)):
         return f"No read of the set looked for {pluralize(unread, 'acknowledged element')}."
     # Registers and banks usually end without a last read, and each write hides the one before it anyway.
-    writes = [each for each in completed_operations if each.function in ("write", "transfer") and each.began >= 0]
-    last_read = max((each.ended for each in reads), default=-inf)
-    late_write_count = sum(each.began > last_read for each in writes)
+    writes = [
+        operation
+        for operation in completed_operations
+        if operation.function in ("write", "transfer") and operation.began >= 0
+    ]
+    last_read = max((operation.ended for operation in reads), default=-inf)
+    late_write_count = sum(operation.began > last_read for operation in writes)
     if 2 * late_write_count > len(writes):
         return f"Nothing was read after {late_write_count:,} of {pluralize(len(writes), 'acknowledged write')}."
     return None
@@ -131,11 +146,11 @@ def _describe_untested(keys: Collection[list[Operation]], model: Model) -> str |
 
 def _count_unread_elements(operations: list[Operation]) -> int:
     """Return how many acknowledged adds no read has shown. Without a violation, no read began after them."""
-    completed_operations = [each for each in operations if each.outcome is OperationOutcome.DONE]
-    unread = {each.value for each in completed_operations if each.function == "add"}
-    for each in reversed(completed_operations):
-        if unread and each.function == "read":
-            unread.difference_update(each.value or ())
+    completed_operations = [operation for operation in operations if operation.outcome is OperationOutcome.DONE]
+    unread = {operation.value for operation in completed_operations if operation.function == "add"}
+    for operation in reversed(completed_operations):
+        if unread and operation.function == "read":
+            unread.difference_update(operation.value or ())
     return len(unread)
 
 
@@ -146,34 +161,40 @@ def _find_end(operation: Operation) -> float:
 def _check_set(operations: list[Operation]) -> _Violation | None:
     adds: dict[Any, Operation] = {}  # the first add of each element that may have happened, else a refused one
     proofs: dict[Any, Operation] = {}  # the first operation to end that shows the element to be in the set
-    for each in sorted(operations, key=lambda each: (each.outcome is OperationOutcome.NOT_DONE, each.began)):
-        if each.function == "add":
-            adds.setdefault(each.value, each)
-    completed_operations = sorted((each for each in operations if each.outcome is OperationOutcome.DONE), key=_find_end)
+    for operation in sorted(operations, key=lambda each: (each.outcome is OperationOutcome.NOT_DONE, each.began)):
+        if operation.function == "add":
+            adds.setdefault(operation.value, operation)
+    completed_operations = sorted(
+        (operation for operation in operations if operation.outcome is OperationOutcome.DONE), key=_find_end
+    )
     elements: list[Any] = []  # those of `proofs`, in the order of `ends`
     ends: list[float] = []
     add_counts = Counter(
-        each.value for each in operations if each.function == "add" and each.outcome is not OperationOutcome.NOT_DONE
+        operation.value
+        for operation in operations
+        if operation.function == "add" and operation.outcome is not OperationOutcome.NOT_DONE
     )
-    for each in completed_operations:
-        if each.function == "read" and not isinstance(each.value, list | tuple | None):
-            return _Violation(each, objection="a set is a list of its elements")
-        held_elements = dict.fromkeys([each.value] if each.function == "add" else each.value or ())
-        due = elements[: bisect_left(ends, each.began)] if each.function == "read" else []
+    for operation in completed_operations:
+        if operation.function == "read" and not isinstance(operation.value, list | tuple | None):
+            return _Violation(operation, objection="a set is a list of its elements")
+        held_elements = dict.fromkeys([operation.value] if operation.function == "add" else operation.value or ())
+        due = elements[: bisect_left(ends, operation.began)] if operation.function == "read" else []
         if lost_elements := [element for element in due if element not in held_elements]:
             act = f"read the set without {_format_value(lost_elements[0])}"
             if len(lost_elements) > 1:
                 act += f" and {len(lost_elements) - 1:,} more"
-            return _Violation(each, [proofs[lost_elements[0]]], act=act)
+            return _Violation(operation, [proofs[lost_elements[0]]], act=act)
         for element in [element for element in held_elements if element not in proofs]:
             add = adds.get(element)
-            if add is None or add.outcome is OperationOutcome.NOT_DONE or add.began > each.ended:
-                return _blame_source(each, add, "added")._replace(act=f"read the set with {_format_value(element)}")
-            proofs[element] = each
+            if add is None or add.outcome is OperationOutcome.NOT_DONE or add.began > operation.ended:
+                return _blame_source(operation, add, "added")._replace(
+                    act=f"read the set with {_format_value(element)}"
+                )
+            proofs[element] = operation
             elements.append(element)
-            ends.append(each.ended)
-        has_repeats = each.function == "read" and len(held_elements) < len(each.value or ())
-        if has_repeats and (duplicate := _find_duplicate(each, add_counts)):
+            ends.append(operation.ended)
+        has_repeats = operation.function == "read" and len(held_elements) < len(operation.value or ())
+        if has_repeats and (duplicate := _find_duplicate(operation, add_counts)):
             return duplicate
     return None
 
@@ -195,15 +216,19 @@ def is_balance(value: Any) -> bool:
 def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation | None:
     """Hold every read to the accounts and the total of the first."""
     reads = sorted(
-        (each for each in operations if each.function == "read" and each.outcome is OperationOutcome.DONE),
+        (
+            operation
+            for operation in operations
+            if operation.function == "read" and operation.outcome is OperationOutcome.DONE
+        ),
         key=_find_end,
     )
     first: dict[Any, int] | None = None
-    for each in reads:
+    for operation in reads:
         try:
-            balances = dict(each.value)
+            balances = dict(operation.value)
         except (TypeError, ValueError):
-            return _Violation(each, objection="a bank has accounts with balances")
+            return _Violation(operation, objection="a bank has accounts with balances")
         for account, balance in balances.items():
             if not is_balance(balance):
                 objection = "every account has a whole balance"
@@ -212,13 +237,13 @@ def _check_bank(operations: list[Operation], may_overdraw: bool) -> _Violation |
             else:
                 continue
             return _Violation(
-                each, objection=objection, act=f"read {_format_value(balance)} in account {_format_name(account)}"
+                operation, objection=objection, act=f"read {_format_value(balance)} in account {_format_name(account)}"
             )
         if first is None:
             first = balances
         if sum(balances.values()) != sum(first.values()) or balances.keys() != first.keys():
             objection = f"client {_format_name(reads[0].client)} read {_describe_total(first)} {{}}"
-            return _Violation(each, (), reads[:1], objection, f"read {_describe_total(balances)}")
+            return _Violation(operation, (), reads[:1], objection, f"read {_describe_total(balances)}")
     return None
 
 
@@ -241,22 +266,22 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     writers: dict[Any, Operation] = {}
     readers: dict[Any, list[Operation]] = {}
     is_unique = True
-    for each in operations:
-        saw, left = find_effect(each)
+    for operation in operations:
+        saw, left = find_effect(operation)
         if left is not NO_VALUE:
             is_unique = is_unique and left is not None and left not in writers
-            writers[left] = each
-        elif saw is not NO_VALUE and each.outcome is not OperationOutcome.UNKNOWN:
-            readers.setdefault(saw, []).append(each)
-    for each in operations:
-        saw = find_effect(each).saw
+            writers[left] = operation
+        elif saw is not NO_VALUE and operation.outcome is not OperationOutcome.UNKNOWN:
+            readers.setdefault(saw, []).append(operation)
+    for operation in operations:
+        saw = find_effect(operation).saw
         if (
             saw is not NO_VALUE
             and saw is not None
             and saw not in writers
-            and each.outcome is not OperationOutcome.UNKNOWN
+            and operation.outcome is not OperationOutcome.UNKNOWN
         ):
-            return _blame_missing_write(each, operations)
+            return _blame_missing_write(operation, operations)
     if is_unique:
         return _Chains(operations, writers, readers).find_violation()
     evidence = search_contradiction(operations, budget)
@@ -268,7 +293,7 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
     objection = f"no write of {_format_value(saw)} fits {'in between' if conflicting_operations else 'before'}"
     if (
         len(conflicting_operations) > 1
-        or any(each.ended >= culprit.began for each in conflicting_operations)
+        or any(operation.ended >= culprit.began for operation in conflicting_operations)
         or saw is None
     ):
         objection = "no order of the writes explains that"
@@ -277,8 +302,16 @@ def _check_register(operations: list[Operation], budget: StepBudget) -> _Violati
 
 def _blame_missing_write(reader: Operation, operations: list[Operation]) -> _Violation:
     saw = find_effect(reader).saw
-    writes = (each for each in operations if each.function != "read" and each.outcome is OperationOutcome.NOT_DONE)
-    refused_writes = (each for each in writes if (each.value[1] if each.function == "cas" else each.value) == saw)
+    writes = (
+        operation
+        for operation in operations
+        if operation.function != "read" and operation.outcome is OperationOutcome.NOT_DONE
+    )
+    refused_writes = (
+        operation
+        for operation in writes
+        if (operation.value[1] if operation.function == "cas" else operation.value) == saw
+    )
     return _blame_source(reader, next(refused_writes, None))
 
 
@@ -300,7 +333,7 @@ class _Chains:
 
     def _link_swaps(self) -> _Violation | None:
         # An unknown write has happened if its value was seen, also by a swap that has happened. The rest is left out.
-        proven_values = [value for value, each in self._writers.items() if self._is_proven(value, each)]
+        proven_values = [value for value, writer in self._writers.items() if self._is_proven(value, writer)]
         for value in proven_values:  # which grows
             writer = self._writers[value]
             if writer.function != "cas":
@@ -312,7 +345,7 @@ class _Chains:
                 return _blame_missing_write(writer, self._operations)
             if (rival := self._swaps.setdefault(replaced_value, writer)) is not writer:
                 first, second = sorted((rival, writer), key=_GET_BEGAN)
-                proofs = [read for each in (first, second) for read in self._list_proof(each)]
+                proofs = [read for operation in (first, second) for read in self._list_proof(operation)]
                 return _Violation(second, [first], [*filter(None, [source]), *proofs])
             if source and not self._is_proven(replaced_value, source):
                 proven_values.append(replaced_value)
@@ -342,17 +375,17 @@ class _Chains:
             last_beginning = -inf
             latest = None
             for step in self._list_steps(head):
-                for each in step:
-                    end = _find_end(each)
+                for operation in step:
+                    end = _find_end(operation)
                     if latest and end < last_beginning:
-                        return _blame_order(latest, each, self._writers)
+                        return _blame_order(latest, operation, self._writers)
                     first_end = min(first_end, end)
-                for each in step:
-                    if each.began > last_beginning:
-                        last_beginning = each.began
-                        latest = each
-                    if each.function == "cas" and each.outcome is not OperationOutcome.NOT_DONE:
-                        unreached_swaps.pop(each.value[0], None)
+                for operation in step:
+                    if operation.began > last_beginning:
+                        last_beginning = operation.began
+                        latest = operation
+                    if operation.function == "cas" and operation.outcome is not OperationOutcome.NOT_DONE:
+                        unreached_swaps.pop(operation.value[0], None)
             self._zones.append(_Zone(first_end, last_beginning, head))
         for value, swap in unreached_swaps.items():  # swaps in a circle
             return _Violation(swap, (), [self._writers[value]], "that value can only follow from this very swap")
@@ -376,13 +409,13 @@ class _Chains:
         return None
 
 
-def _blame_order(earlier: Operation, later: Operation, writers: dict[Any, Operation]) -> _Violation:
-    """Return the violation within a chain: `later` has to follow `earlier`, but ended before that began."""
-    saw, left = find_effect(earlier)
-    if saw is NO_VALUE or left == find_effect(later).saw:
-        return _blame_source(later, earlier)
-    sources = (writers.get(find_effect(each).saw) for each in (earlier, later))
-    return _Violation(earlier, [later], [each for each in sources if each])
+def _blame_order(earlier_operation: Operation, later_operation: Operation, writers: dict[Any, Operation]) -> _Violation:
+    """Return the violation within a chain: the later operation ended before the earlier one began."""
+    saw, left = find_effect(earlier_operation)
+    if saw is NO_VALUE or left == find_effect(later_operation).saw:
+        return _blame_source(later_operation, earlier_operation)
+    sources = (writers.get(find_effect(operation).saw) for operation in (earlier_operation, later_operation))
+    return _Violation(earlier_operation, [later_operation], [operation for operation in sources if operation])
 
 
 def _blame_overlap(
@@ -390,17 +423,22 @@ def _blame_overlap(
 ) -> _Violation:
     """Return the violation of two chains of which each has to precede the other."""
     replacing_write = min(newer, key=_find_end)
-    stale = min((each for each in older if each.began > replacing_write.ended), key=_GET_BEGAN)
+    stale = min((operation for operation in older if operation.began > replacing_write.ended), key=_GET_BEGAN)
     following_operation = min(
-        (each for each in newer if each.began > older_end), key=lambda each: (each is not replacing_write, each.began)
+        (operation for operation in newer if operation.began > older_end),
+        key=lambda each: (each is not replacing_write, each.began),
     )
-    preceding_operations = [each for each in older if _find_end(each) < following_operation.began]
+    preceding_operations = [operation for operation in older if _find_end(operation) < following_operation.began]
     sources = [
         writers[saw]
-        for each in (stale, replacing_write, following_operation)
-        if (saw := find_effect(each).saw) in writers
+        for operation in (stale, replacing_write, following_operation)
+        if (saw := find_effect(operation).saw) in writers
     ]
-    context = sources if any(each in sources for each in preceding_operations) else sources + preceding_operations[-1:]
+    context = (
+        sources
+        if any(operation in sources for operation in preceding_operations)
+        else sources + preceding_operations[-1:]
+    )
     if following_operation.began > stale.ended:
         return _Violation(following_operation, [replacing_write, stale], context)
     return _Violation(stale, [replacing_write], [*context, following_operation])
@@ -408,18 +446,22 @@ def _blame_overlap(
 
 def _describe_violation(violation: _Violation, word_moments: MomentWording) -> str:
     culprit, conflicting, context, objection, act = violation
-    moments = {culprit.began, *(each.ended for each in conflicting), *(each.began for each in context[:1] if objection)}
+    moments = {
+        culprit.began,
+        *(operation.ended for operation in conflicting),
+        *(operation.began for operation in context[:1] if objection),
+    }
     time_text = word_moments(moments)
     clauses = []
-    for each in conflicting:
-        if each.outcome is OperationOutcome.UNKNOWN:
-            clauses.append(f"{_name_write(each)} took effect")
-        elif each.function == "read" or each.found:
-            saw = "it" if act else _format_value(find_effect(each).saw)
-            clauses.append(f"client {_format_name(each.client)} had read {saw} {time_text[each.ended]}")
+    for operation in conflicting:
+        if operation.outcome is OperationOutcome.UNKNOWN:
+            clauses.append(f"{_name_write(operation)} took effect")
+        elif operation.function == "read" or operation.found:
+            saw = "it" if act else _format_value(find_effect(operation).saw)
+            clauses.append(f"client {_format_name(operation.client)} had read {saw} {time_text[operation.ended]}")
         else:
-            outcome = "acknowledged" if each.outcome is OperationOutcome.DONE else "refused"
-            clauses.append(f"{_name_write(each)} was {outcome} {time_text[each.ended]}")
+            outcome = "acknowledged" if operation.outcome is OperationOutcome.DONE else "refused"
+            clauses.append(f"{_name_write(operation)} was {outcome} {time_text[operation.ended]}")
     if objection:
         clauses.append(objection.replace("{}", time_text[context[0].began]) if context else objection)
     preposition = "from" if culprit.function == "read" else "on"

@@ -38,9 +38,9 @@ class Work(Protocol[StateT_co]):
         """End in order."""
 
 
-def join_errors(earlier: str, text: str) -> str:
+def join_errors(earlier_error: str, text: str) -> str:
     """Return the errors of a state with one more."""
-    return "; ".join(filter(None, (earlier, clean_line(text, MAX_ERROR_LENGTH))))
+    return "; ".join(filter(None, (earlier_error, clean_line(text, MAX_ERROR_LENGTH))))
 
 
 def write_state(state: msgspec.Struct) -> None:

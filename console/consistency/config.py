@@ -58,11 +58,11 @@ class CheckConfig(msgspec.Struct, frozen=True):
     cluster_id: str = ""  # of the only cluster in which it writes; empty for keys that version 0.4.0 has left
 
 
-def build_config(lab: Lab, database: Path, settings: Settings, run: str, parts: int) -> CheckConfig:
+def build_config(lab: Lab, database: Path, settings: Settings, run_id: str, parts: int) -> CheckConfig:
     """Return the configuration of a check of a lab."""
     needed_settings = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
     return CheckConfig(
-        run, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed_settings, lab.simulated_at
+        run_id, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed_settings, lab.simulated_at
     )
 
 
@@ -155,9 +155,9 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
     Returns a message for each, and whether keys remain. Raises StorageError, OSError.
     """
     messages = []
-    for run, parts, cluster_id in await list_abandoned_keys(db, lab.id):
+    for run_id, parts, cluster_id in await list_abandoned_keys(db, lab.id):
         config = msgspec.structs.replace(
-            build_config(lab, db.path, settings, run, parts),
+            build_config(lab, db.path, settings, run_id, parts),
             only_removes=True,
             through_sql=not parts,
             cluster_id=cluster_id,
@@ -165,7 +165,7 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
         states = [state async for state in (await asyncio.to_thread(start_check_process, config)).follow_states()]
         error = states[-1].error if states and not states[-1].is_running else "the recorder could not remove them"
         leftover_kind = "keys" if parts else "database"
-        owner = "load" if is_load_run(run) else "consistency check"
+        owner = "load" if is_load_run(run_id) else "consistency check"
         may_remain = bool(error) and not (states and states[-1].is_cluster_gone)
-        messages.append((f"found the {leftover_kind} of the {owner} {run}; {error or 'removed'}", may_remain))
+        messages.append((f"found the {leftover_kind} of the {owner} {run_id}; {error or 'removed'}", may_remain))
     return messages

@@ -14,40 +14,42 @@ _IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPL
 class FaultCoverage:
     """Compares the journal's faults with the stores that served the check, at looks about a second apart."""
 
-    def __init__(self, earlier: Iterable[Injection]) -> None:
+    def __init__(self, earlier_injections: Iterable[Injection]) -> None:
         """Begin without faults of its own.
 
         Args:
-            earlier: The journal's newest injections when the check begins.
+            earlier_injections: The journal's newest injections when the check begins.
         """
-        self._seen_ids = {each.id for each in earlier if each.state not in _IN_FORCE}
+        self._seen_ids = {injection.id for injection in earlier_injections if injection.state not in _IN_FORCE}
         self._unmatched_faults: list[
             list[Injection]
         ] = []  # faults that have met nothing so far, each with all its targets
         self._served_before: Collection[str] = ()
         self.unmet: list[str] = []  # faults that have ended so, such as `kill on tikv0`
 
-    def add_look(self, injections: Sequence[Injection], served: Collection[str], stores: Collection[str]) -> None:
+    def add_look(
+        self, injections: Sequence[Injection], served_stores: Collection[str], stores: Collection[str]
+    ) -> None:
         """Take the journal's newest injections, and the stores that served keys since the last look.
 
         Args:
             stores: all that may lead. A fault on anything else meets the check wherever its keys are.
         """
         begun = defaultdict[str, list[Injection]](list)
-        for each in injections:
-            if each.id not in self._seen_ids and each.component in stores:
-                begun[each.kind].append(each)
-            self._seen_ids.add(each.id)
+        for injection in injections:
+            if injection.id not in self._seen_ids and injection.component in stores:
+                begun[injection.kind].append(injection)
+            self._seen_ids.add(injection.id)
         # A fault is seen up to one look late, and its target may have served nothing since.
-        recent = {*served, *self._served_before}
-        self._served_before = served
+        recent = {*served_stores, *self._served_before}
+        self._served_before = served_stores
         faults = [*self._unmatched_faults, *(fault for fault in begun.values() if not _is_covered(fault, recent))]
-        in_force = {each.id for each in injections if each.state in _IN_FORCE}
+        in_force = {injection.id for injection in injections if injection.state in _IN_FORCE}
         self._unmatched_faults = []
         for fault in faults:
-            if not any(each.id in in_force for each in fault):
+            if not any(injection.id in in_force for injection in fault):
                 self.unmet.append(_describe_fault(fault))
-            elif not _is_covered(fault, served):
+            elif not _is_covered(fault, served_stores):
                 self._unmatched_faults.append(fault)
 
     def finish(self) -> None:
@@ -63,9 +65,9 @@ class FaultCoverage:
         return f"{self.unmet[0]} met no operation, because no key of the check was led there{overflow_text}"
 
 
-def _is_covered(fault: Sequence[Injection], served: Collection[str]) -> bool:
-    return any(each.component in served for each in fault)
+def _is_covered(fault: Sequence[Injection], served_stores: Collection[str]) -> bool:
+    return any(injection.component in served_stores for injection in fault)
 
 
 def _describe_fault(fault: Sequence[Injection]) -> str:
-    return f"{fault[0].kind} on {join_words(sorted(each.component for each in fault))}"
+    return f"{fault[0].kind} on {join_words(sorted(injection.component for injection in fault))}"

@@ -68,11 +68,11 @@ def _read_value(token: re.Match[str], depth: int) -> tuple[Any, int]:
     return value, end
 
 
-def _read_collection(opening: re.Match[str], depth: int) -> tuple[Any, int]:
-    text = opening.string
-    bracket = opening["opening"]
+def _read_collection(opening_token: re.Match[str], depth: int) -> tuple[Any, int]:
+    text = opening_token.string
+    bracket = opening_token["opening"]
     items = []
-    token = _find_token(text, opening.end())
+    token = _find_token(text, opening_token.end())
     while token.lastgroup != "closing":
         if token.lastgroup == "discard":
             end = _read_value(_find_token(text, token.end()), depth)[1]
@@ -98,8 +98,8 @@ def _read_word(word: str) -> Any:
     return float(number["digits"]) if number["fraction"] else int(number["digits"])
 
 
-def _read_text(quoted: str) -> str:
+def _read_text(quoted_text: str) -> str:
     try:
-        return str(json.loads(quoted, strict=False))
+        return str(json.loads(quoted_text, strict=False))
     except ValueError:  # A regular expression has escapes that JSON does not know.
-        return quoted[1:-1]
+        return quoted_text[1:-1]

@@ -79,7 +79,10 @@ class HistoryWriter:
         event |= {"type": kind, "f": operation.function, "value": value, "client": operation.client}
         extras = {"key": operation.key, "node": operation.node or None, "found": operation.found or None}
         self._file.write(
-            msgspec.json.encode(event | {name: each for name, each in extras.items() if each is not None}) + b"\n"
+            msgspec.json.encode(
+                event | {name: extra_value for name, extra_value in extras.items() if extra_value is not None}
+            )
+            + b"\n"
         )
         self._file.flush()
         self._index += 1
@@ -131,7 +134,7 @@ class History:
             self._split_keys()
             self._check_models()
         self._has_times = len(self._times) == len(self._lines)
-        if self._has_times and any(later < earlier for earlier, later in pairwise(self._times)):
+        if self._has_times and any(later_time < earlier_time for earlier_time, later_time in pairwise(self._times)):
             self._order_by_time()
 
     def evaluate(self, initial: Any = None, *, may_overdraw: bool = False) -> Analysis:
@@ -159,12 +162,14 @@ class History:
         """Evaluate operations. An initial value is a write to each register that ends before the first event."""
         starts = []
         if initial is not None:
-            keys = {each.key for each in operations} - {each.key for each in operations if each.function == "add"}
+            keys = {operation.key for operation in operations} - {
+                operation.key for operation in operations if operation.function == "add"
+            }
             starts = [
                 Operation("", "write", initial, OperationOutcome.DONE, START_MOMENT, START_MOMENT, key) for key in keys
             ]
         analysis = check_history([*operations, *starts], self._model, budget, self._format_times, may_overdraw)
-        evidence = tuple(each for each in analysis.evidence if each.began != START_MOMENT)
+        evidence = tuple(operation for operation in analysis.evidence if operation.began != START_MOMENT)
         return replace(analysis, evidence=evidence, checked=analysis.checked - len(starts))
 
     def _refuse_other_model(self) -> None:
@@ -174,7 +179,7 @@ class History:
                 f"{self.name_place(mismatch.moment)}: not the history of a {self._model}: {mismatch.reason}"
             )
         if self._may_have_keys:
-            by_key = self._check([_split_key(each) for each in self.operations], None)
+            by_key = self._check([_split_key(operation) for operation in self.operations], None)
             if by_key.verdict is not Verdict.VIOLATED:
                 raise HistoryError(
                     f"{self.name_place(self.operations[0].began)}: the values may be [key, value] or plain pairs, "
@@ -184,9 +189,15 @@ class History:
     def _find_unnamed_write(self) -> Mismatch | None:
         """Where only completions tell what was written, a write without one may have written anything."""
         if self._has_late_value:
-            for each in self.operations:
-                if each.function != "read" and each.value is None and each.outcome is OperationOutcome.UNKNOWN:
-                    return Mismatch(each.began, f"neither the value of this {each.function} is known, nor its outcome")
+            for operation in self.operations:
+                if (
+                    operation.function != "read"
+                    and operation.value is None
+                    and operation.outcome is OperationOutcome.UNKNOWN
+                ):
+                    return Mismatch(
+                        operation.began, f"neither the value of this {operation.function} is known, nor its outcome"
+                    )
         return None
 
     def _suggest_overdraft(self) -> str | None:
@@ -199,8 +210,8 @@ class History:
 
         Raises HistoryError if the history itself shows that the register did not begin empty.
         """
-        of_key = [each for each in self.operations if each.key == analysis.evidence[0].key]
-        if self._model is Model.SET or any(each.function == "add" for each in of_key):
+        of_key = [operation for operation in self.operations if operation.key == analysis.evidence[0].key]
+        if self._model is Model.SET or any(operation.function == "add" for operation in of_key):
             return None
         for value in dict.fromkeys([*list_seen_values(of_key)[:1], *list_seen_values(analysis.evidence)]):
             if value is None or self._check(of_key, value, HINT_BUDGET).verdict in _UNEXPLAINED:
@@ -283,7 +294,7 @@ class History:
         self._times.append((time_ns - self._origin_ns) / NS_PER_S)
 
     def _add_operation(
-        self, began: int, invocation: _Event, ended: int, completion: _Event, outcome: OperationOutcome
+        self, began: int, invocation: _Event, end_index: int, completion: _Event, outcome: OperationOutcome
     ) -> None:
         function = invocation.f
         value = invocation.value
@@ -306,7 +317,7 @@ class History:
         node = completion.node or invocation.node
         node = share(node, node) if type(node) is str else ""
         self.operations.append(
-            Operation(client, function, value, outcome, began, ended, share(key, key), node, found_values)
+            Operation(client, function, value, outcome, began, end_index, share(key, key), node, found_values)
         )
 
     def _freeze(self, value: Any, depth: int = 0) -> Any:
@@ -324,67 +335,79 @@ class History:
             return FrozenMap((name, self._freeze(value[name], depth + 1)) for name in sorted(value))
         if _PLAIN_TYPES.issuperset(map(type, value)):
             return tuple(value)
-        return tuple(self._freeze(each, depth + 1) for each in value)
+        return tuple(self._freeze(item, depth + 1) for item in value)
 
     def _split_keys(self) -> None:
         """Take apart the `[key, value]` of Jepsen's independent keys, if every value is one."""
         is_certain = self._has_keyed_read
-        for each in self.operations:
-            if each.function == "read" and each.outcome is not OperationOutcome.DONE:
+        for operation in self.operations:
+            if operation.function == "read" and operation.outcome is not OperationOutcome.DONE:
                 continue
-            if each.key is not None or not is_pair(each.value) or not isinstance(each.value[0], int | str):
+            if (
+                operation.key is not None
+                or not is_pair(operation.value)
+                or not isinstance(operation.value[0], int | str)
+            ):
                 return
-            if each.function == "cas" and not is_pair(each.value[1]):
+            if operation.function == "cas" and not is_pair(operation.value[1]):
                 return
-            is_keyed_read = each.function == "read" and isinstance(each.value[1], tuple | None)
-            is_certain = is_certain or is_keyed_read or each.function == "cas"
+            is_keyed_read = operation.function == "read" and isinstance(operation.value[1], tuple | None)
+            is_certain = is_certain or is_keyed_read or operation.function == "cas"
         if is_certain:
-            self.operations = [_split_key(each) for each in self.operations]
+            self.operations = [_split_key(operation) for operation in self.operations]
         self._may_have_keys = not is_certain
 
     def _check_bank(self) -> None:
         """Raise HistoryError unless the operations are transfers, and reads of which some are of balances."""
-        for each in self.operations:
-            if each.function not in ("read", "transfer"):
-                other_model = Model.SET if each.function == "add" else Model.REGISTER
+        for operation in self.operations:
+            if operation.function not in ("read", "transfer"):
+                other_model = Model.SET if operation.function == "add" else Model.REGISTER
                 raise HistoryError(
-                    f"{self.name_place(each.began)}: a bank has no {each.function}; use --model {other_model}"
+                    f"{self.name_place(operation.began)}: a bank has no {operation.function}; use --model {other_model}"
                 )
-        reads = [each for each in self.operations if each.function == "read" and each.outcome is OperationOutcome.DONE]
-        if reads and not any(_are_balances(each.value) for each in reads):
+        reads = [
+            operation
+            for operation in self.operations
+            if operation.function == "read" and operation.outcome is OperationOutcome.DONE
+        ]
+        if reads and not any(_are_balances(operation.value) for operation in reads):
             raise HistoryError(f"{self.name_place(reads[0].ended)}: the read of a bank is {{account: whole balance}}")
 
     def _check_models(self) -> None:
         """Raise HistoryError if the operations are not those of the model; keys of both models may be mixed."""
         is_set_by_key: dict[int | str | None, bool] = {}
-        writes = [each for each in self.operations if each.function != "read"]
-        for each in writes:
-            if each.function == "transfer":
-                raise HistoryError(f"{self.name_place(each.began)}: a {self._model} has no transfer; use --model bank")
-            if is_set_by_key.setdefault(each.key, each.function == "add") != (each.function == "add"):
-                raise HistoryError(f"{self.name_place(each.began)}: one key is both written and added to")
+        writes = [operation for operation in self.operations if operation.function != "read"]
+        for operation in writes:
+            if operation.function == "transfer":
+                raise HistoryError(
+                    f"{self.name_place(operation.began)}: a {self._model} has no transfer; use --model bank"
+                )
+            if is_set_by_key.setdefault(operation.key, operation.function == "add") != (operation.function == "add"):
+                raise HistoryError(f"{self.name_place(operation.began)}: one key is both written and added to")
         if writes and (self._model is Model.SET) not in is_set_by_key.values():
             other_model = Model.REGISTER if self._model is Model.SET else Model.SET
             place = self.name_place(writes[0].began)
             raise HistoryError(f"{place}: a {self._model} has no {writes[0].function}; use --model {other_model}")
-        responses = [each for each in self.operations if each.function == "read" and each.value is not None]
-        of_sets = [each for each in responses if is_set_by_key.get(each.key)]
-        if of_sets and not any(type(each.value) is tuple for each in of_sets):
+        responses = [
+            operation for operation in self.operations if operation.function == "read" and operation.value is not None
+        ]
+        of_sets = [operation for operation in responses if is_set_by_key.get(operation.key)]
+        if of_sets and not any(type(operation.value) is tuple for operation in of_sets):
             raise HistoryError(f"{self.name_place(of_sets[0].ended)}: the read of a set is a list of its elements")
 
     def _order_by_time(self) -> None:
         times = self._times
-        ends = {each.ended for each in self.operations if each.ended != each.began}
+        ends = {operation.ended for operation in self.operations if operation.ended != operation.began}
         order = sorted(range(len(times)), key=lambda number: (times[number], number in ends))
         ranks = array("q", bytes(8 * len(order)))
         for rank, number in enumerate(order):
             ranks[number] = rank
-        for index, each in enumerate(self.operations):
-            began = ranks[int(each.began)]
-            end_rank = ranks[int(each.ended)]
+        for index, operation in enumerate(self.operations):
+            began = ranks[int(operation.began)]
+            end_rank = ranks[int(operation.ended)]
             if end_rank < began:
-                raise HistoryError(f"{self.name_place(each.ended)}: its time is before that of its invocation")
-            self.operations[index] = replace(each, began=began, ended=end_rank)
+                raise HistoryError(f"{self.name_place(operation.ended)}: its time is before that of its invocation")
+            self.operations[index] = replace(operation, began=began, ended=end_rank)
         self._lines = array("q", (self._lines[n] for n in order))
         self._times = array("d", (times[n] for n in order))
 

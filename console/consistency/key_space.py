@@ -34,14 +34,14 @@ SPREAD_PERIOD_S = 2.0  # later
 
 
 class KeySpace:
-    """The raw keys, or the database in TiDB, of one order. `raw` replaces the client of the stores."""
+    """The raw keys, or the database in TiDB, of one order. `raw_client` replaces the client of the stores."""
 
-    def __init__(self, config: CheckConfig, lab: Lab, db: Database, raw: RawClient | None = None) -> None:
+    def __init__(self, config: CheckConfig, lab: Lab, db: Database, raw_client: RawClient | None = None) -> None:
         self._config = config
         self._lab = lab
         self._db = db
         self.cluster = ClusterIdentity(lab.pd, config.cluster_id)
-        self._raw_client = raw or self.create_raw_client()
+        self._raw_client = raw_client or self.create_raw_client()
         self._raw_client.bind(self.cluster)
         self.sql = SqlClient(lab, config.run, config.settings.sql, self.cluster) if config.through_sql else None
         self.client = self.sql or self._raw_client
@@ -106,8 +106,10 @@ class KeySpace:
             await asyncio.sleep(SPREAD_PERIOD_S)
             with contextlib.suppress(TimeoutError, PlatformError, StorageError):
                 async with asyncio.timeout(SPREAD_TIMEOUT_S):
-                    faults = [each for each in await journal.list_live() if each.kind not in BACKGROUND_KINDS]
-                    if any(not each.state.undone for each in faults):
+                    faults = [
+                        injection for injection in await journal.list_live() if injection.kind not in BACKGROUND_KINDS
+                    ]
+                    if any(not injection.state.undone for injection in faults):
                         self.unled = ()  # A lack of leaders is then the fault's doing, and would betray a secret one.
                     elif await self._note_stores_without_leader():
                         await self._spread_leaders()

@@ -31,9 +31,9 @@ def format_range_start(part: int) -> bytes:
     return f"{KEY_PREFIX}{part:02}".encode()
 
 
-def format_prefix(part: int, run: str) -> bytes:
+def format_prefix(part: int, run_id: str) -> bytes:
     """Return the common beginning of the keys of one check in one range."""
-    return format_range_start(part) + f".{run}.".encode()
+    return format_range_start(part) + f".{run_id}.".encode()
 
 
 async def split_ranges(pd: PdClient, cluster: ClusterIdentity, parts: int) -> None:
@@ -81,13 +81,13 @@ async def spread_regions(cluster: ClusterIdentity, regions: Sequence[int], store
         await cluster.request_pd("POST", "/operators", step)
 
 
-async def remove_keys(client: RawClient, run: str, parts: int, timeout_s: float) -> None:
+async def remove_keys(client: RawClient, run_id: str, parts: int, timeout_s: float) -> None:
     """Delete the keys of a check, and read back that they stay away. Raises RemovalError."""
     deadline = read_loop_time() + timeout_s
     clean_since = None
     failure = "no answer in time"
     while read_loop_time() < deadline:
-        results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run)) for part in range(parts)))
+        results = await asyncio.gather(*(_remove_some(client, format_prefix(part, run_id)) for part in range(parts)))
         if any(results):
             clean_since = None
             failure = next(filter(None, results))

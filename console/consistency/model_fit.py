@@ -34,24 +34,34 @@ def is_pair(value: Any) -> bool:
     return type(value) is tuple and len(value) == 2
 
 
-def describe_event_mismatch(function: str, asked: Any, answered: Any, outcome: OperationOutcome) -> str | None:
+def describe_event_mismatch(
+    function: str, invoke_value: Any, completion_value: Any, outcome: OperationOutcome
+) -> str | None:
     """Return why the values of an invocation and its completion are not those of one plain read or write."""
-    if _are_steps(asked) or _are_steps(answered):
+    if _are_steps(invoke_value) or _are_steps(completion_value):
         return f"this {function} holds the steps of a transaction"
-    if asked is None:
+    if invoke_value is None:
         return None
     if function != "read":
-        is_changed = outcome is OperationOutcome.DONE and isinstance(answered, tuple) and answered != asked
+        is_changed = (
+            outcome is OperationOutcome.DONE
+            and isinstance(completion_value, tuple)
+            and completion_value != invoke_value
+        )
         return f"this {function} ends with another value than it began with" if is_changed else None
-    if is_pair(asked) and asked[1] is None:
-        has_same_key = is_pair(answered) and answered[0] == asked[0]
+    if is_pair(invoke_value) and invoke_value[1] is None:
+        has_same_key = is_pair(completion_value) and completion_value[0] == invoke_value[0]
         return (
             None
             if has_same_key or outcome is not OperationOutcome.DONE
             else "this read does not end with its [key, value]"
         )
     # Some tools copy the response of a read into its invocation.
-    return None if outcome is OperationOutcome.DONE and asked == answered else "this read is invoked with an argument"
+    return (
+        None
+        if outcome is OperationOutcome.DONE and invoke_value == completion_value
+        else "this read is invoked with an argument"
+    )
 
 
 def _are_steps(value: Any) -> bool:
@@ -62,9 +72,9 @@ def _are_steps(value: Any) -> bool:
 
 def find_shape_mismatch(operations: Sequence[Operation]) -> Mismatch | None:
     """Return a sign that the reads give another kind of thing than was written. A few such reads are damage."""
-    set_keys = {each.key for each in operations if each.function == "add"}
-    writes = [each for each in operations if each.function != "read"]
-    written_values = [each.value[1] if each.function == "cas" else each.value for each in writes]
+    set_keys = {operation.key for operation in operations if operation.function == "add"}
+    writes = [operation for operation in operations if operation.function != "read"]
+    written_values = [operation.value[1] if operation.function == "cas" else operation.value for operation in writes]
     if len({tuple(dict(value)) for value in written_values if isinstance(value, FrozenMap)}) > 1 and not set_keys:
         return Mismatch(writes[0].began, "the writes are maps with different keys, as of several registers at once")
     shapes = {_name_shape(value) for value in written_values if value is not None}
@@ -103,16 +113,19 @@ def _describe_shape_mismatch(shape: str, *, has_writes: bool) -> str:
 def list_seen_values(operations: Sequence[Operation]) -> list[Any]:
     """Return the values that these operations certainly saw in a register, each once, in the order of their ends."""
     certain = sorted(
-        (each for each in operations if each.outcome is not OperationOutcome.UNKNOWN), key=lambda each: each.ended
+        (operation for operation in operations if operation.outcome is not OperationOutcome.UNKNOWN),
+        key=lambda each: each.ended,
     )
-    seen_values = (find_effect(each).saw for each in certain)
+    seen_values = (find_effect(operation).saw for operation in certain)
     return list(dict.fromkeys(value for value in seen_values if value is not NO_VALUE))
 
 
 def was_there_before(value: Any, operations: Sequence[Operation]) -> bool:
     """Return whether a value that no client ever tried to write was seen before any write had ended."""
-    writes = [each for each in operations if each.function != "read"]
-    if any((each.value[1] if each.function == "cas" else each.value) == value for each in writes):
+    writes = [operation for operation in operations if operation.function != "read"]
+    if any((operation.value[1] if operation.function == "cas" else operation.value) == value for operation in writes):
         return False
-    first_end = min((each.ended for each in writes if each.outcome is OperationOutcome.DONE), default=float("inf"))
-    return value in list_seen_values([each for each in operations if each.began < first_end])
+    first_end = min(
+        (operation.ended for operation in writes if operation.outcome is OperationOutcome.DONE), default=float("inf")
+    )
+    return value in list_seen_values([operation for operation in operations if operation.began < first_end])

@@ -107,7 +107,7 @@ class Recorder:
     def __init__(
         self,
         client: KeyClient,
-        run: str,
+        run_id: str,
         parts: int,
         now: Callable[[], float],
         sinks: dict[Model, HistorySink],
@@ -119,8 +119,8 @@ class Recorder:
         self._client = client
         self._now = now
         self._sinks = sinks
-        self._random = Random(run)
-        self._ranges = [_Range(format_prefix(part, run), now()) for part in range(parts)]
+        self._random = Random(run_id)
+        self._ranges = [_Range(format_prefix(part, run_id), now()) for part in range(parts)]
         self._numbers = itertools.count(1)
         self._key_numbers = itertools.count(1)
         self._pending_operations: dict[int, tuple[_Key, Operation]] = {}  # by client
@@ -338,8 +338,8 @@ def _choose_mark(operation: Operation) -> str:
     return consistency.FAILED_CELL if operation.outcome is OperationOutcome.NOT_DONE else consistency.UNKNOWN_CELL
 
 
-def _decode(stored: bytes | None) -> int | str | None:
+def _decode(stored_value: bytes | None) -> int | str | None:
     """Return the number that a client wrote. Anything else becomes a text, which no client ever wrote."""
-    if stored is None:
+    if stored_value is None:
         return None
-    return int(stored) if re.fullmatch(rb"[1-9][0-9]{0,17}", stored) else repr(stored[:40])
+    return int(stored_value) if re.fullmatch(rb"[1-9][0-9]{0,17}", stored_value) else repr(stored_value[:40])

@@ -85,11 +85,15 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
     seen_values = {saw for _, saw, _ in effects}
     # An unknown write whose value nobody saw explains nothing, so it may as well never have happened.
     unknown = [
-        each
-        for each, _, left in effects
-        if each.outcome is OperationOutcome.UNKNOWN and left is not NO_VALUE and left in seen_values
+        operation
+        for operation, _, new_value in effects
+        if operation.outcome is OperationOutcome.UNKNOWN and new_value is not NO_VALUE and new_value in seen_values
     ]
-    certain = [each for each, saw, left in effects if each.outcome is not OperationOutcome.UNKNOWN and saw is not left]
+    certain = [
+        operation
+        for operation, saw, new_value in effects
+        if operation.outcome is not OperationOutcome.UNKNOWN and saw is not new_value
+    ]
     certain.sort(key=attrgetter("ended"))
     unknown.sort(key=attrgetter("began"))
     # Most violations remain if an unknown write may take effect many times, and that search has far fewer states.
@@ -102,10 +106,10 @@ def search_contradiction(operations: Sequence[Operation], budget: StepBudget) ->
 
 
 def _shrink_history(
-    certain: list[Operation], stuck: int, unknown: list[Operation], can_repeat: bool, budget: StepBudget
+    certain: list[Operation], stuck_index: int, unknown_writes: list[Operation], can_repeat: bool, budget: StepBudget
 ) -> list[Operation]:
     """Return the operations that contradict each other whether or not the other writes took effect in their time."""
-    certain = [each for each in certain if each.began <= certain[stuck].ended]
+    certain = [operation for operation in certain if operation.began <= certain[stuck_index].ended]
     needed_indexes = list(range(len(certain)))
     size = len(certain)
     # Chunks of halving size are left out for as long as the rest still has no order, as in delta debugging.
@@ -115,7 +119,9 @@ def _shrink_history(
             start = 0
             while start < len(needed_indexes):
                 remaining_indexes = needed_indexes[:start] + needed_indexes[start + size :]
-                if _Search(certain, unknown, can_repeat, budget, set(remaining_indexes)).count_placed() < len(certain):
+                if _Search(certain, unknown_writes, can_repeat, budget, set(remaining_indexes)).count_placed() < len(
+                    certain
+                ):
                     needed_indexes = remaining_indexes
                 else:
                     start += size
@@ -130,29 +136,29 @@ class _Search:
 
     Args:
         certain: The operations that have taken effect, sorted by their end.
-        unknown: The writes that may have taken effect, sorted by their beginning.
+        unknown_writes: The writes that may have taken effect, sorted by their beginning.
         can_repeat: Whether an unknown write may take effect more than once.
-        needed: The indexes of `certain` that have to take effect; by default all.
+        needed_indexes: The indexes of `certain` that have to take effect; by default all.
     """
 
     def __init__(
         self,
         certain: list[Operation],
-        unknown: list[Operation],
+        unknown_writes: list[Operation],
         can_repeat: bool,
         budget: StepBudget,
-        needed: Collection[int] | None = None,
+        needed_indexes: Collection[int] | None = None,
     ) -> None:
-        budget.spend(len(certain) + len(unknown))
+        budget.spend(len(certain) + len(unknown_writes))
         self._certain = certain
         self._can_repeat = can_repeat
         self._budget = budget
-        self._needed_indexes = range(len(certain)) if needed is None else needed
-        self._effects = [find_effect(each) for each in certain]
+        self._needed_indexes = range(len(certain)) if needed_indexes is None else needed_indexes
+        self._effects = [find_effect(operation) for operation in certain]
         self._unbegun = sorted(range(len(certain)), key=lambda index: -certain[index].began)
         self._open_operations: list[list[int]] = []  # for each operation, those that are open at its end
         self._unknown_writes: dict[Effect, list[_UnknownWrite]] = {}
-        for number, write in enumerate(unknown):
+        for number, write in enumerate(unknown_writes):
             self._unknown_writes.setdefault(find_effect(write), []).append(_UnknownWrite(1 << number, write.began))
 
     def count_placed(self) -> int:
@@ -169,7 +175,7 @@ class _Search:
             earlier_visits = visited_positions.get(position, ())
             self._budget.spend(1 + len(earlier_visits))
             # An earlier visit that had used only some of these unknown writes could do all that this one can.
-            is_covered = any(used & state.used == used for used in earlier_visits)
+            is_covered = any(used_mask & state.used == used_mask for used_mask in earlier_visits)
             if furthest < len(self._certain) and not is_covered:
                 self._budget.spend(STEPS_PER_STATE + (state.used.bit_length() + state.placed.bit_length()) // 64)
                 visited_positions[position] = (*earlier_visits, state.used)
@@ -184,37 +190,37 @@ class _Search:
         # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
         fitting_values = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open_operations[first]:
-            saw, left = self._effects[index]
-            if left is not NO_VALUE and saw in fitting_values and not state.has_placed(index):
-                yield self._place_reads(first, placed | 1 << (index - first), left, used, False)
-        for (saw, left), writes in self._unknown_writes.items():
+            saw, new_value = self._effects[index]
+            if new_value is not NO_VALUE and saw in fitting_values and not state.has_placed(index):
+                yield self._place_reads(first, placed | 1 << (index - first), new_value, used, False)
+        for (saw, new_value), writes in self._unknown_writes.items():
             self._budget.spend(1)
-            if saw in fitting_values and left != value:
+            if saw in fitting_values and new_value != value:
                 self._budget.spend(len(writes) // 4)
                 oldest = next((write for write in writes if not used & write.bit), None)
                 if oldest is not None and oldest.began <= self._certain[first].ended:
                     now_used = used if self._can_repeat else used | oldest.bit
-                    yield self._place_reads(first, placed, left, now_used, True)
+                    yield self._place_reads(first, placed, new_value, now_used, True)
 
-    def _place_reads(self, first: int, placed: int, value: Any, used: int, is_unseen: bool) -> _State:
+    def _place_reads(self, first_index: int, placed_mask: int, value: Any, used_mask: int, is_unseen: bool) -> _State:
         """Return this state with every open read placed that fits. A read changes nothing, so that loses no order."""
-        while first < len(self._certain):
-            if first == len(self._open_operations):
+        while first_index < len(self._certain):
+            if first_index == len(self._open_operations):
                 self._open_next()
-            if not placed & 1:
-                self._budget.spend(len(self._open_operations[first]))
-                for index in self._open_operations[first]:
+            if not placed_mask & 1:
+                self._budget.spend(len(self._open_operations[first_index]))
+                for index in self._open_operations[first_index]:
                     saw, left = self._effects[index]
-                    bit = 1 << (index - first)
+                    bit = 1 << (index - first_index)
                     fits = left is NO_VALUE and (saw == value or index not in self._needed_indexes)
-                    if fits and not placed & bit:
-                        placed |= bit
+                    if fits and not placed_mask & bit:
+                        placed_mask |= bit
                         is_unseen = False
-                if not placed & 1:
+                if not placed_mask & 1:
                     break
-            first += 1
-            placed >>= 1
-        return _State(first, placed, value, used, is_unseen)
+            first_index += 1
+            placed_mask >>= 1
+        return _State(first_index, placed_mask, value, used_mask, is_unseen)
 
     def _open_next(self) -> None:
         """Note which operations are open at the end of the next one. Only they can take effect before it."""

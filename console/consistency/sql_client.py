@@ -64,12 +64,12 @@ async def _execute(connection: Any, statement: str, *values: object) -> Sequence
 class SqlClient:
     """Sends each request to one of the TiDBs that run, with the calls of `RawClient`."""
 
-    def __init__(self, lab: Lab, run: str, settings: SqlSettings, cluster: ClusterIdentity) -> None:
+    def __init__(self, lab: Lab, run_id: str, settings: SqlSettings, cluster: ClusterIdentity) -> None:
         self._lab = lab
         self._cluster = cluster
         self._settings = settings
-        self._random = Random(run)
-        self._database = format_database(run)
+        self._random = Random(run_id)
+        self._database = format_database(run_id)
         self._kv = f"{self._database}.kv"
         self._bank = f"{self._database}.bank"
         self._tables = [self._kv]

@@ -30,12 +30,12 @@ class AudienceGuess:
         if not component:
             return ANSWER_FORM
         cluster = self._session.view().cluster
-        for word, known, category in (
+        for word, known_words, category in (
             (kind, FAULTS, "kind of fault"),
             (component, {*cluster.stores, *cluster.members, *cluster.instances}, "component"),
         ):
-            if word not in known:
-                suggestion = find_nearest(word, known)
+            if word not in known_words:
+                suggestion = find_nearest(word, known_words)
                 return f"there is no {category} called {clean_line(word, 40)}{f'; {suggestion}?' if suggestion else ''}"
         self.text = f"{kind} {component}"
         return f"{self.text}: recorded"

@@ -141,13 +141,15 @@ async def play_and_store(
     return code, run
 
 
-async def store_simulated_demo(played: PlayedDemo, script: Script, home: Path) -> Run:
+async def store_simulated_demo(played_demo: PlayedDemo, script: Script, home: Path) -> Run:
     """Store a demo that was played without waiting. Raises StorageError and OSError."""
-    demo_run = _begin_run(script, played.demo.target)
-    for t, chapter, line in played.lines:
+    demo_run = _begin_run(script, played_demo.demo.target)
+    for t, chapter, line in played_demo.lines:
         demo_run.add_line(t, chapter.title, line or chapter.caption)
     async with open_database(home, repair=True) as db:
-        return await store_demo_run(db, played.session, home, demo_run, played.demo.summarize_end(played.code))
+        return await store_demo_run(
+            db, played_demo.session, home, demo_run, played_demo.demo.summarize_end(played_demo.code)
+        )
 
 
 def _begin_run(script: Script, target: str) -> DemoRun:

@@ -229,12 +229,18 @@ class _LinePrinter:
             click.echo(f"      {clean_line(line, 1000)}")
 
 
-def _play_without_waiting(script: Script, target: str, timeout: float, given: dict[str, Any]) -> PlayedDemo:
+def _play_without_waiting(script: Script, target: str, timeout: float, options: dict[str, Any]) -> PlayedDemo:
     from .tape.virtual_session import play_demo
 
-    stores, zones = read_simulated_size(sim=True, stores=given["stores"], zones=given["zones"])
+    stores, zones = read_simulated_size(sim=True, stores=options["stores"], zones=options["zones"])
     return play_demo(
-        script, given["seed"] or 1, target=target, blind=given["blind"], detect_s=timeout, stores=stores, zones=zones
+        script,
+        options["seed"] or 1,
+        target=target,
+        blind=options["blind"],
+        detect_s=timeout,
+        stores=stores,
+        zones=zones,
     )
 
 
@@ -360,8 +366,8 @@ def _record_tape(path: Path, script: Script, size: str, version: str, target: st
     return ExitCode.OK
 
 
-def _describe_failure(played: PlayedDemo) -> str:
+def _describe_failure(played_demo: PlayedDemo) -> str:
     """Return the faults that were not reverted, or else the deviations from the script."""
-    reverts = (r for r in played.demo.reverts if r.outcome is not Outcome.COMPLETE)
+    reverts = (r for r in played_demo.demo.reverts if r.outcome is not Outcome.COMPLETE)
     not_reverted = [f"{r.kind} on {r.component} is not reverted ({r.detail})" for r in reverts]
-    return "; ".join(not_reverted or played.demo.deviations)
+    return "; ".join(not_reverted or played_demo.demo.deviations)

@@ -103,34 +103,36 @@ def _build_samples(view: View, timer: Timer | None) -> tuple[Sample, ...]:
 
 
 def _evaluate_criteria(
-    ended: DemoEnd, samples: Sequence[Sample], detection_s: float | None, recovery_s: float | None
+    demo_end: DemoEnd, samples: Sequence[Sample], detection_s: float | None, recovery_s: float | None
 ) -> tuple[CriterionVerdict, ...]:
     run_measures = RunMeasures(samples, detection_s, recovery_s, incidents=0, affected=0)
-    wanted_criteria = (f"detection < {ended.detect_s:g} s", RECOVERY_CRITERION)
+    wanted_criteria = (f"detection < {demo_end.detect_s:g} s", RECOVERY_CRITERION)
     return tuple(parse_criterion(text).evaluate(run_measures) for text in wanted_criteria)
 
 
-async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, ended: DemoEnd) -> Run:
+async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoRun, demo_end: DemoEnd) -> Run:
     """Store the demo's row and files. Raises StorageError and OSError."""
     resources = session.resources
     timer = session.timing.fault_timer
     diagnosis = session.diagnoser.find_run(timer.incident) if timer is not None else None
-    reverts = ended.reverts
+    reverts = demo_end.reverts
     view = session.view()
     zero = timer.zero if timer is not None else 0.0
     detection_times = (
-        tuple((lane, at - zero) for lane, at in timer.lanes if at is not None) if timer is not None else ()
+        tuple((lane, seconds - zero) for lane, seconds in timer.lanes if seconds is not None)
+        if timer is not None
+        else ()
     )
-    detection_s = min((after for _, after in detection_times), default=None)
+    detection_s = min((delay_s for _, delay_s in detection_times), default=None)
     recovery_s = (
         None
         if timer is None or timer.recovered is None or timer.reverted is None
         else max(0.0, timer.recovered - timer.reverted)
     )
     samples = _build_samples(view, timer)
-    verdicts = _evaluate_criteria(ended, samples, detection_s, recovery_s) if timer is not None else ()
+    verdicts = _evaluate_criteria(demo_end, samples, detection_s, recovery_s) if timer is not None else ()
     unmet = [f"{v.criterion} did not hold" for v in verdicts if not v.passed]
-    failures = [*ended.deviations, *unmet] or ([f"it ended with code {ended.code}"] if ended.code else [])
+    failures = [*demo_end.deviations, *unmet] or ([f"it ended with code {demo_end.code}"] if demo_end.code else [])
     record = resources.recording.path if resources.recording else None
     length_s = max(0.0, session.now() - demo.marks[0].t) if demo.marks else 0.0
     recent = [incident for incident in view.incidents if incident.ended is None or incident.ended >= zero]
@@ -146,7 +148,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
             hypothesis=DEMO_HYPOTHESIS,
             environment=resources.mode.value.lower(),
             max_targets=demo.max_targets,
-            duration_s=ended.fault_s,
+            duration_s=demo_end.fault_s,
             rollback_plan=(),
             method=(),
             raw={"title": demo.title, "description": DEMO_HYPOTHESIS, "method": []},
@@ -165,7 +167,7 @@ async def store_demo_run(db: Database, session: Session, home: Path, demo: DemoR
         marks=_build_marks(demo, timer),
         intended=tuple(sorted({c for r in reverts for c in r.component.split(",")})),
         deviated=tuple(sorted(failing_components)) if timer is not None else (),
-        unexpected=(*ended.deviations, *ended.skipped, *describe_outage(samples)),
+        unexpected=(*demo_end.deviations, *demo_end.skipped, *describe_outage(samples)),
         detection_s=detection_s,
         seen=detection_times,
         explained=diagnosis.score.format_marks() if diagnosis is not None and diagnosis.score is not None else "",

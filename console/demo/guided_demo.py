@@ -240,7 +240,10 @@ class GuidedDemo:
         if not part.refused:
             self._stage.show_caption(f"Now: {self._describe_fault(part)}")
         self._session.hide_opinion(
-            any(later.does is ChapterAct.GUESS for later in self._script.chapter[self._stage.number + 1 :])
+            any(
+                later_chapter.does is ChapterAct.GUESS
+                for later_chapter in self._script.chapter[self._stage.number + 1 :]
+            )
         )
         self._explanations.clear()
         # An audience that hears "random" expects a store: PD has three members, and losing one shows little.
@@ -339,7 +342,7 @@ class GuidedDemo:
     def _list_detected_lanes(self) -> set[str]:
         timer = self._session.view().timer
         self._follow_explanation()
-        return {lane for lane, at in timer.lanes if at is not None} if timer else set()
+        return {lane for lane, seconds in timer.lanes if seconds is not None} if timer else set()
 
     def _build_detection_caption(self, part: ScriptChapter) -> str:
         timer = self._session.view().timer
@@ -420,17 +423,20 @@ class GuidedDemo:
         """Return whether the fault's incident has ended, and the cluster is healthy or has another incident."""
         view = self._session.view()
         timer = self._session.timing.fault_timer
-        has_other_incident = any(each.running and not each.injection for each in view.timers)
+        has_other_incident = any(timer.running and not timer.injection for timer in view.timers)
         return (timer is None or not timer.running) and (view.level is Level.GREEN or has_other_incident)
 
     def _describe_unhealthy(self) -> str:
         """Return what is wrong with each server, or else the state of the cluster as the header has it."""
         view = self._session.view()
         status = build_cluster_status(view)
-        words = {name: f"{each.word} {each.detail}".strip() for name, each in status.unhealthy_components.items()}
+        words = {
+            name: f"{component_status.word} {component_status.detail}".strip()
+            for name, component_status in status.unhealthy_components.items()
+        }
         healths = (health for role in SERVER_ROLES for health in evaluate_components(view.cluster, role))
         words |= {health.name: health.why for health in healths if not health.well}
-        return "; ".join(f"{name}: {why}" for name, why in words.items()) or status.state.summary
+        return "; ".join(f"{name}: {reason}" for name, reason in words.items()) or status.state.summary
 
     async def _revert_all(self, reason: str) -> Sequence[Revert]:
         results = await self._session.operations.revert_all(reason, disarm=False)
@@ -445,9 +451,9 @@ class GuidedDemo:
         if timer is not None:
             outcome = build_outcome(timer, self._session.view())
             self._stage.show_caption(captions.summarize_demo(outcome, self._session.consistency.state))
-            for milestone, at in captions.list_milestones(timer):
+            for milestone, seconds in captions.list_milestones(timer):
                 name = name_vantage(milestone, self._session.view().cluster)
-                self._stage.print_line(f"{name:>12}  {'-' if at is None else f'{at - timer.zero:.1f} s'}")
+                self._stage.print_line(f"{name:>12}  {'-' if seconds is None else f'{seconds - timer.zero:.1f} s'}")
         if self._check.summary:
             self._stage.print_line(self._check.summary)
         if run is not None and run.score is not None:

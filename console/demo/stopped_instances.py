@@ -38,14 +38,14 @@ async def start_stopped_lab(session: Session) -> None:
         await start_instances(session, instances)
 
 
-async def start_instances(session: Session, stopped: list[InstanceFacts]) -> None:
+async def start_instances(session: Session, stopped_instances: list[InstanceFacts]) -> None:
     """Start these containers, PD first. A failure becomes a note of the session."""
     actor = session.resources.actor
-    if actor is None or not stopped:
+    if actor is None or not stopped_instances:
         return
-    session.note(f"{', '.join(c.service for c in stopped)} did not run; the demo starts what it needs")
+    session.note(f"{', '.join(c.service for c in stopped_instances)} did not run; the demo starts what it needs")
     try:
-        for instance in sorted(stopped, key=lambda c: CLUSTER_ROLES.index(c.role)):
+        for instance in sorted(stopped_instances, key=lambda c: CLUSTER_ROLES.index(c.role)):
             await actor.lab.find_control(instance.id).start(instance.id)
     except PlatformError as error:
         session.note(f"the lab could not be started: {error}")

@@ -72,7 +72,7 @@ class Baseline:
         if self.is_unusual and self._tuning.adapts and t - self.since > NEW_NORMAL_S:
             self._past.clear()
             self.expected = None
-        ordinary = [at for at, earlier in self._recent if not self.deviates(earlier)]
+        ordinary = [sample_time for sample_time, earlier_value in self._recent if not self.deviates(earlier_value)]
         if self.is_unusual and 2 * len(ordinary) > len(self._recent):
             self.is_unusual = False
             self.since = ordinary[0]

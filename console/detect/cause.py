@@ -100,14 +100,14 @@ class Cause:
             if episode.finding.component:
                 self.components |= {episode.finding.component}
 
-    def keep_episodes(self, kept: list[Episode], merged_until: float) -> None:
+    def keep_episodes(self, kept_episodes: list[Episode], merged_until: float) -> None:
         """Begin again with these episodes. Those that ended before `merged_until` are merged, so that they stay few."""
         self.episodes = []
         self.components = set()
         self.kinds = Kind(0)
         self.until = -math.inf
         first: dict[object, Episode] = {}
-        for episode in kept:
+        for episode in kept_episodes:
             key = (episode.finding.key, episode.is_own) if episode.end < merged_until else episode
             earlier_episode = first.setdefault(key, episode)
             if earlier_episode is not episode:
@@ -186,19 +186,19 @@ class Cause:
         )
 
 
-def _merge_episode(earlier: Finding, episode: Episode) -> Finding:
+def _merge_episode(earlier_finding: Finding, episode: Episode) -> Finding:
     """Return one finding for both: it began as the earlier one, and has the end and the figures of the later one."""
     later_finding = episode.finding
-    if earlier.is_left_over and not episode.is_rest and not episode.is_aftermath:
+    if earlier_finding.is_left_over and not episode.is_rest and not episode.is_aftermath:
         return later_finding
     came_again = not episode.is_rest and not episode.is_aftermath
     return replace(
         later_finding,
-        onset=earlier.onset,
-        seen=earlier.seen,
-        alone=earlier.alone or later_finding.alone,
-        times=earlier.times + later_finding.times if came_again else earlier.times,
-        again=(later_finding.again or later_finding.seen) if came_again else earlier.again,
-        is_aftermath=earlier.is_aftermath,
-        is_left_over=earlier.is_left_over,
+        onset=earlier_finding.onset,
+        seen=earlier_finding.seen,
+        alone=earlier_finding.alone or later_finding.alone,
+        times=earlier_finding.times + later_finding.times if came_again else earlier_finding.times,
+        again=(later_finding.again or later_finding.seen) if came_again else earlier_finding.again,
+        is_aftermath=earlier_finding.is_aftermath,
+        is_left_over=earlier_finding.is_left_over,
     )

@@ -48,7 +48,7 @@ def list_crashes(
     cluster: Cluster,
     incidents: Iterable[Incident],
     since: float,
-    ordered: Sequence[OrderedEnd],
+    ordered_ends: Sequence[OrderedEnd],
     *,
     allows_kills: bool,
 ) -> tuple[Crash, ...]:
@@ -60,13 +60,13 @@ def list_crashes(
     Args:
         allows_kills: A SIGKILL of unknown origin is somebody's fault by hand, and no crash.
     """
-    self_ends = [end for end in ordered if end.expected_crashes]
-    ordered = [end for end in ordered if not end.expected_crashes]
+    self_ends = [end for end in ordered_ends if end.expected_crashes]
+    ordered_ends = [end for end in ordered_ends if not end.expected_crashes]
     crashes = [crash for crash in cluster.crashes if crash.t >= since and not _is_expected(crash, self_ends)]
     for component, t, end in list_wordless_ends(cluster, incidents):
         if t < since or end.fault in ORDERLY_ENDS or (allows_kills and end.fault is FaultWord.KILL):
             continue
-        if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered, cluster):
+        if end.value in CRASH_SIGNALS or not _is_ordered(component, t, ordered_ends, cluster):
             crashes.append(Crash(component, t, CrashLog(_describe_exit_without_log(end))))
     return tuple(sorted(crashes, key=lambda crash: crash.t))
 
@@ -80,14 +80,14 @@ def _is_expected(crash: Crash, self_ends: Sequence[OrderedEnd]) -> bool:
     )
 
 
-def _is_ordered(component: str, t: float, ordered: Sequence[OrderedEnd], cluster: Cluster) -> bool:
+def _is_ordered(component: str, t: float, ordered_ends: Sequence[OrderedEnd], cluster: Cluster) -> bool:
     starts = (e.t for e in cluster.events if e.service == component and e.action == "start" and e.t < t)
     started = max(starts, default=-math.inf)
     return any(
         end.component in (component, ALL_SERVERS)
         and end.since - MOMENT_S <= t <= end.until
         and started < end.revert_began
-        for end in ordered
+        for end in ordered_ends
     )
 
 

@@ -55,7 +55,7 @@ class Fusion:
         """All of the session, oldest first."""
         return tuple(self._incidents.values())
 
-    def update_incidents(self, t: float, changed: list[Finding], role: RoleOf = guess_role) -> bool:
+    def update_incidents(self, t: float, changed_findings: list[Finding], role: RoleOf = guess_role) -> bool:
         """Take in the findings that changed until `t`, and return whether an incident changed.
 
         After each step this holds:
@@ -69,9 +69,9 @@ class Fusion:
         Args:
             role: The role of a component, as it is known now.
         """
-        for finding in changed:
+        for finding in changed_findings:
             self._take_finding(finding, role)
-        self._has_news = self._has_news or bool(changed)
+        self._has_news = self._has_news or bool(changed_findings)
         if not self._is_placing_due(t):
             return False
         self._placed_at = t
@@ -129,16 +129,16 @@ class Fusion:
                     by_component[name].append(new_cause)
                 new_cause.add_episode(episode)
 
-    def _pass_on_identities(self, before: list[Cause], t: float) -> bool:
+    def _pass_on_identities(self, old_causes: list[Cause], t: float) -> bool:
         """Give each identity to the cause that now holds its root. Return whether two incidents have become one."""
         has_merged = False
         # A cause that is still founded by the same episode comes first, so that it keeps its own id in a merger.
-        for old in sorted(before, key=_has_lost_root):
-            successor = None if old.root.is_withdrawn else old.root.cause
-            if successor is not None and successor.identity in (None, old.identity):
-                successor.identity = old.identity
-            elif old.identity is not None:
-                has_merged |= self._incidents.pop(old.identity.id, None) is not None
+        for old_cause in sorted(old_causes, key=_has_lost_root):
+            successor = None if old_cause.root.is_withdrawn else old_cause.root.cause
+            if successor is not None and successor.identity in (None, old_cause.identity):
+                successor.identity = old_cause.identity
+            elif old_cause.identity is not None:
+                has_merged |= self._incidents.pop(old_cause.identity.id, None) is not None
         self._causes.sort(key=lambda cause: cause.root.finding.onset)
         for cause in self._causes:
             if cause.identity is None:
@@ -284,20 +284,20 @@ def _can_be_root(episode: Episode) -> bool:
 def _choose_cause(episode: Episode, causes: Iterable[Cause], t: float) -> tuple[MatchRule, Cause | None]:
     """Return the cause that explains an episode best, with its ruling."""
     rulings = {cause: evaluate_episode(episode, cause, t) for cause in dict.fromkeys(causes)}
-    candidates = [cause for cause, ruling in rulings.items() if ruling is not MatchRule.SPLIT]
+    candidates = [cause for cause, rule in rulings.items() if rule is not MatchRule.SPLIT]
     if not candidates:
         return MatchRule.SPLIT, None
     best = min(candidates, key=lambda cause: _rank_cause(cause, episode, rulings[cause]))
     return rulings[best], best
 
 
-def _rank_cause(cause: Cause, episode: Episode, ruling: MatchRule) -> _CauseRank:
+def _rank_cause(cause: Cause, episode: Episode, rule: MatchRule) -> _CauseRank:
     root = cause.root
     later_s = root.finding.onset - episode.finding.onset
     is_apart = abs(later_s) > root.row.timing.slack_s
     return _CauseRank(
         is_later=later_s > MOMENT_S and not episode.is_rest,
-        ruling=ruling,
+        ruling=rule,
         is_elsewhere=episode.finding.component not in cause.components,
         is_apart=is_apart,
         is_of_pd=not is_apart and root.role is Role.PD,

@@ -45,10 +45,10 @@ class Noise:
 
     Args:
         active: The findings that last.
-        before: The tick before this one.
+        old_noise: The tick before this one.
     """
 
-    def __init__(self, cluster: Cluster, active: Collection[Finding], before: Noise | None = None) -> None:
+    def __init__(self, cluster: Cluster, active: Collection[Finding], old_noise: Noise | None = None) -> None:
         self._cluster = cluster
         strong = [f for f in active if f.alone]
         rows = [SYMPTOMS[f.symptom] for f in strong if f.component in cluster.stores]
@@ -56,8 +56,8 @@ class Noise:
             row.strength <= EvidenceStrength.ECHO and row.shows & (Kind.OUTAGE | Kind.PEER_LINK) for row in rows
         )
         is_stalled = any(f.symptom in STALL_SYMPTOMS for f in strong)
-        self._stalled_at: float = before._stalled_at if before else -RETRYING_S
-        self._out_at: float = before._out_at if before else -CATCH_UP_S
+        self._stalled_at: float = old_noise._stalled_at if old_noise else -RETRYING_S
+        self._out_at: float = old_noise._out_at if old_noise else -CATCH_UP_S
         if is_stalled:
             self._stalled_at = cluster.t
         if is_out or is_stalled:

@@ -44,16 +44,16 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
     )
 
 
-def fill_commands(signature: Signature, known: KnownComponent) -> Iterator[str]:
+def fill_commands(signature: Signature, component: KnownComponent) -> Iterator[str]:
     """Yield the commands of an adapted signature for one component, without those that have a blank which is not known.
 
     Names are quoted, since they may contain any character.
     """
-    match = _NAME_ON_HOST.fullmatch(known.container)
-    host, instance = match.groups() if match else ("", known.container)
-    blanks = {"c": known.name, "container": instance, "store_id": known.store_id, "network": known.network}
-    places = {"host": host, "namespace": known.namespace}
-    place = _fill_blanks(load_traits(known.platform).place, places) or ""
+    match = _NAME_ON_HOST.fullmatch(component.container)
+    host, instance = match.groups() if match else ("", component.container)
+    blanks = {"c": component.name, "container": instance, "store_id": component.store_id, "network": component.network}
+    places = {"host": host, "namespace": component.namespace}
+    place = _fill_blanks(load_traits(component.platform).place, places) or ""
     for command in signature.commands:
         if line := _fill_blanks(command.replace("{place}", ""), blanks):
             yield line + (place if "{place}" in command else "")

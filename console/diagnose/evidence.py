@@ -125,11 +125,11 @@ def gather_evidence(incident: Incident, cluster: Cluster, component: str, *, bli
     _weaken_rough_cap(evidence, incident)
     _add_healthy_signs(evidence, cluster, incident.began)
     _add_shape(evidence, incident, cluster, incident.began + evidence.elapsed)
-    for clue, outranked in load_tables()["outranks"].items():
+    for clue, outranked_clues in load_tables()["outranks"].items():
         if clue in evidence.clues:
-            for other in outranked:
-                evidence.clues.pop(other, None)
-                evidence.impossible.add(other)
+            for other_clue in outranked_clues:
+                evidence.clues.pop(other_clue, None)
+                evidence.impossible.add(other_clue)
     return evidence
 
 

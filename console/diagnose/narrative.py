@@ -44,16 +44,16 @@ _RECURRING_FAULTS = (FaultWord.CRASH_LOOP, FaultWord.FLAPPING)
 _COUNTED_SYMPTOMS = (Symptom.EXITED, Symptom.SILENT, Symptom.UNREACHABLE)
 
 
-def find_ambiguity(ranked: Sequence[Hypothesis]) -> Ambiguity | None:
+def find_ambiguity(hypotheses: Sequence[Hypothesis]) -> Ambiguity | None:
     """Return the ambiguity between the best explanation and its strongest rival; None without a serious rival."""
-    if not ranked or ranked[0].fault == UNKNOWN_FAULT:
+    if not hypotheses or hypotheses[0].fault == UNKNOWN_FAULT:
         return None
-    best = ranked[0]
+    best = hypotheses[0]
     parts = set(best.component.split(","))
     rival = next(
         (
             h
-            for h in ranked[1:]
+            for h in hypotheses[1:]
             if h.fault != UNKNOWN_FAULT and h.fault != best.fault and h.confidence >= MIN_RIVAL_CONFIDENCE
         ),
         None,
@@ -147,17 +147,17 @@ def diagnose(
 
 
 def _evaluate_severity(
-    best: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, baseline: str
+    best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster, stats: ClientStats, baseline: str
 ) -> str:
     """Return the severity by what clients and data suffer.
 
     Args:
         baseline: The severity of its kind of fault, which stands in where clients were not measured.
     """
-    if _is_harmless(best, incident, cluster):
+    if _is_harmless(best_hypothesis, incident, cluster):
         return "info"
     is_stalled = bool(stats.stalled_s) and any(f.symptom in STALL_SYMPTOMS for f in incident.findings)
-    if is_stalled or best.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
+    if is_stalled or best_hypothesis.fault in (FaultWord.INCONSISTENCY, FaultWord.QUORUM_LOSS):
         return "critical"
     if any(f.alone and f.symptom in CLIENT_SYMPTOMS for f in incident.findings):
         return "warning"
@@ -166,14 +166,16 @@ def _evaluate_severity(
     return "warning" if baseline == "critical" and not is_unmeasured else baseline
 
 
-def _is_harmless(best: Hypothesis, incident: Incident, cluster: Cluster) -> bool:
+def _is_harmless(best_hypothesis: Hypothesis, incident: Incident, cluster: Cluster) -> bool:
     """Return whether nobody has to be woken: for a brief symptom, a stop that may be a restart, load that no client
     feels, and slowness on a busy host that no fault explains well."""
     strong = {f.symptom for f in incident.findings if f.alone}
     is_vague = all(SYMPTOMS[s].strength is EvidenceStrength.SPREAD and s not in STALL_SYMPTOMS for s in strong) and (
-        best.fault == FaultWord.UNKNOWN or best.confidence < MIN_CERTAIN_CONFIDENCE
+        best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.confidence < MIN_CERTAIN_CONFIDENCE
     )
-    is_unfelt = best.fault in LOAD_FAULTS and not any(f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
+    is_unfelt = best_hypothesis.fault in LOAD_FAULTS and not any(
+        f.symptom in CLIENT_SYMPTOMS for f in incident.findings
+    )
     return (
         not incident.sure or is_unfelt or is_stop_unsettled(incident, cluster.t) or (is_vague and is_host_busy(cluster))
     )
@@ -206,15 +208,15 @@ def _lower_first(text: str) -> str:
 
 
 def _describe_reasons(
-    best: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str
+    best_hypothesis: Hypothesis, names: list[str], incident: Incident, noun: str, headline: str
 ) -> Iterator[str]:
     """Yield how we know: the strongest findings, one of each signal; of several components one each.
 
     Args:
         headline: The template of the first sentence, whose words are not repeated.
     """
-    signature = load_signatures()[best.fault]
-    is_recurring = best.fault in _RECURRING_FAULTS
+    signature = load_signatures()[best_hypothesis.fault]
+    is_recurring = best_hypothesis.fault in _RECURRING_FAULTS
     for name in names[:MAX_NAMED]:
         findings = [
             f
@@ -255,16 +257,18 @@ def _describe_clients(incident: Incident, stats: ClientStats, now: float) -> str
     return describe_client_stats(stats, is_open=is_open)
 
 
-def _describe_response(best: Hypothesis, names: list[str], incident: Incident, cluster: Cluster) -> Iterator[str]:
+def _describe_response(
+    best_hypothesis: Hypothesis, names: list[str], incident: Incident, cluster: Cluster
+) -> Iterator[str]:
     """Yield what the cluster does about it, and how far it has recovered."""
     role = find_role(cluster, names[0])
     lasts = incident.cause_ended is None
     finding_by_symptom = {f.symptom: f for f in incident.findings if f.component == names[0] and not f.is_left_over}
-    if len(names) == 1 and names[0] in cluster.stores and best.fault != FaultWord.STORE_LIMIT:
+    if len(names) == 1 and names[0] in cluster.stores and best_hypothesis.fault != FaultWord.STORE_LIMIT:
         yield from _describe_store_response(names[0], finding_by_symptom, cluster, lasts=lasts)
     elif len(names) == 1 and names[0] in cluster.members:
         yield _describe_pd_response(names[0], finding_by_symptom, incident, cluster)
-    if lasts and best.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
+    if lasts and best_hypothesis.fault != FaultWord.QUORUM_LOSS and find_lost_majority(cluster) is role:
         yield "PD has lost its majority." if role is Role.PD else f"The {role.plural} have lost their majority."
     if before := incident.restarted_before:
         others_text = join_words(before) if len(before) <= MAX_NAMED else f"{len(before)} others"
@@ -276,10 +280,10 @@ def _describe_response(best: Hypothesis, names: list[str], incident: Incident, c
 
 
 def _describe_store_response(
-    name: str, found: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool
+    name: str, findings: Mapping[Symptom, Finding], cluster: Cluster, *, lasts: bool
 ) -> Iterator[str]:
     pd = cluster.stores[name].pd
-    left = found.get(Symptom.LEADERS_LEFT)
+    left = findings.get(Symptom.LEADERS_LEFT)
     if left is not None:
         yield f"Its {'only leader' if left.value == 1 else f'{left.value:,.0f} leaders'} moved to {left.other}."
     elif lasts and pd is not None and (leaders := count_leaders(cluster, pd)) is not None:
@@ -288,10 +292,10 @@ def _describe_store_response(
         yield f"PD calls it {pd.state}."
 
 
-def _describe_pd_response(name: str, found: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
+def _describe_pd_response(name: str, findings: Mapping[Symptom, Finding], incident: Incident, cluster: Cluster) -> str:
     """Return the part that a member had in PD when the incident began, and who leads since."""
-    leader_lost = found.get(Symptom.LEADER_LOST)
-    leader_moved = found.get(Symptom.LEADER_MOVED)
+    leader_lost = findings.get(Symptom.LEADER_LOST)
+    leader_moved = findings.get(Symptom.LEADER_MOVED)
     successor = leader_moved.other if leader_moved else cluster.leader
     if leader_lost is not None and leader_lost.alone and leader_lost.active:
         return f"It was PD's leader, and PD has had none for {format_duration(cluster.t - leader_lost.onset)}."
@@ -320,15 +324,17 @@ def _has_handed_over(name: str, incident: Incident, cluster: Cluster) -> bool:
     return cluster.previous_leader == name and incident.began - MOMENT_S <= cluster.leader_since <= until
 
 
-def _describe_rivals(best: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
+def _describe_rivals(best_hypothesis: Hypothesis, rivals: Sequence[Hypothesis]) -> str:
     """Return a message with the other faults that are plausible; empty if there are none."""
-    if best.fault == FaultWord.QUORUM_LOSS or "," in best.component:
+    if best_hypothesis.fault == FaultWord.QUORUM_LOSS or "," in best_hypothesis.component:
         return ""
     plausible = (h for h in rivals if h.confidence >= MIN_RIVAL_CONFIDENCE and h.fault != FaultWord.UNKNOWN)
     nouns = [
         load_signatures()[h.fault].noun
-        + ("" if h.component in (best.component, UNKNOWN_COMPONENT) else f" on {h.component}")
+        + ("" if h.component in (best_hypothesis.component, UNKNOWN_COMPONENT) else f" on {h.component}")
         for h in plausible
     ][:MAX_REASONS]
-    also = "" if best.fault == FaultWord.UNKNOWN or best.component == UNKNOWN_COMPONENT else "also "
+    also = (
+        "" if best_hypothesis.fault == FaultWord.UNKNOWN or best_hypothesis.component == UNKNOWN_COMPONENT else "also "
+    )
     return f"It may {also}be {' or '.join(nouns)}." if nouns else ""

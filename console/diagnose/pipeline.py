@@ -29,29 +29,31 @@ class DiagnosedIncident(Struct, frozen=True):
 CROWD_SIZE = 50  # open incidents; with more, unchanged ones are diagnosed less often
 
 
-def rank_incident(diagnosed: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
+def rank_incident(diagnosed_incident: DiagnosedIncident) -> tuple[bool, bool, bool, bool, int, float]:
     """Return a sort key by gravity: open, sure, its cause lasts, felt by clients, severity, confidence."""
-    incident = diagnosed.incident
-    diagnosis = diagnosed.diagnosis
+    incident = diagnosed_incident.incident
+    diagnosis = diagnosed_incident.diagnosis
     felt = any(f.active and f.symptom in CLIENT_SYMPTOMS for f in incident.findings)
     grave = SEVERITIES.index(diagnosis.severity)
     return incident.ended is None, incident.sure, incident.cause_ended is None, felt, grave, diagnosis.confidence
 
 
-def can_displace(diagnosed: DiagnosedIncident, shown: DiagnosedIncident | None) -> bool:
+def can_displace(diagnosed_incident: DiagnosedIncident, shown_incident: DiagnosedIncident | None) -> bool:
     """Return whether the diagnosis of an incident may take the place of the one that is shown.
 
     A suspicion waits until a firm incident has ended, and even then it needs a name.
     """
-    if shown is None or not _is_suspicion(diagnosed) or _is_suspicion(shown):
+    if shown_incident is None or not _is_suspicion(diagnosed_incident) or _is_suspicion(shown_incident):
         return True
-    return shown.incident.ended is not None and diagnosed.diagnosis.fault != FaultWord.UNKNOWN
+    return shown_incident.incident.ended is not None and diagnosed_incident.diagnosis.fault != FaultWord.UNKNOWN
 
 
-def _is_suspicion(diagnosed: DiagnosedIncident) -> bool:
+def _is_suspicion(diagnosed_incident: DiagnosedIncident) -> bool:
     """Return whether an incident is not sure, or has neither a name nor any harm."""
-    diagnosis = diagnosed.diagnosis
-    return not diagnosed.incident.sure or (diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info")
+    diagnosis = diagnosed_incident.diagnosis
+    return not diagnosed_incident.incident.sure or (
+        diagnosis.fault == FaultWord.UNKNOWN and diagnosis.severity == "info"
+    )
 
 
 class DiagnosisPipeline:
@@ -103,8 +105,8 @@ class DiagnosisPipeline:
         merged_ids = [
             i for i in self._diagnosed_incidents if i not in present
         ]  # incidents that became part of another one
-        for gone in merged_ids:
-            del self._diagnosed_incidents[gone]
+        for merged_id in merged_ids:
+            del self._diagnosed_incidents[merged_id]
         has_changed = bool(merged_ids)
         # With many open incidents, unchanged ones are diagnosed less often, since only time may add evidence to them.
         everyone = self.cluster.t - self._all_evaluated_at >= open_ones / CROWD_SIZE or open_ones <= CROWD_SIZE
@@ -117,7 +119,7 @@ class DiagnosisPipeline:
             hypotheses = self._rank_hypotheses(incident, previous)
             start = self._known_starts.get(incident.id)
             is_elsewhere = not _affects_clients(incident) and any(
-                _affects_clients_during(other, incident) for other in felt
+                _affects_clients_during(other_incident, incident) for other_incident in felt
             )
             diagnosis = diagnose(incident, self.cluster, hypotheses, known_start=start, is_felt_elsewhere=is_elsewhere)
             diagnosed_incident = DiagnosedIncident(incident, diagnosis, is_elsewhere)
@@ -126,18 +128,22 @@ class DiagnosisPipeline:
         self._open_incidents = sum(j.incident.ended is None for j in self._diagnosed_incidents.values())
         return has_changed
 
-    def _rank_hypotheses(self, incident: Incident, previous: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
+    def _rank_hypotheses(self, incident: Incident, previous_result: DiagnosedIncident | None) -> tuple[Hypothesis, ...]:
         """Rank the explanations anew.
 
         An inferred name stays once it is sure, or once its cause is over and no signal has more to say about it: what
         the cluster shows from then on belongs to other causes.
         """
-        is_same = previous is not None and not incident.facts and previous.incident.components == incident.components
-        if previous is None or not is_same:
+        is_same = (
+            previous_result is not None
+            and not incident.facts
+            and previous_result.incident.components == incident.components
+        )
+        if previous_result is None or not is_same:
             return rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
-        before = previous.diagnosis
-        is_over = previous.incident.cause_ended is not None and incident.cause_ended is not None
-        if is_over and _list_evidence(incident) == _list_evidence(previous.incident):
+        before = previous_result.diagnosis
+        is_over = previous_result.incident.cause_ended is not None and incident.cause_ended is not None
+        if is_over and _list_evidence(incident) == _list_evidence(previous_result.incident):
             return before.hypotheses
         hypotheses = rank_hypotheses(incident, self.cluster, blind=self.detection.blind)
         is_weaker = (hypotheses[0].fault, hypotheses[0].component) != (before.fault, before.component) or hypotheses[
@@ -150,10 +156,10 @@ def _affects_clients(incident: Incident) -> bool:
     return any(finding.symptom in CLIENT_SYMPTOMS and not finding.is_left_over for finding in incident.findings)
 
 
-def _affects_clients_during(other: Incident, incident: Incident) -> bool:
+def _affects_clients_during(other_incident: Incident, incident: Incident) -> bool:
     """Return whether clients suffered from another incident while this one was open."""
     ended_at = math.inf if incident.ended is None else incident.ended
-    symptoms = (f for f in other.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)
+    symptoms = (f for f in other_incident.findings if f.alone and f.symptom in CLIENT_SYMPTOMS)
     return any(f.onset < ended_at and (f.cleared is None or f.cleared > incident.began) for f in symptoms)
 
 

@@ -137,7 +137,7 @@ def _explain_components(
     else:
         ranked = rank_signatures([gather_evidence(incident, cluster, name, blind=blind) for name in names])
         is_open_to_change = cluster.t - incident.began < ranked[0].signature.settle_s
-    weights = [math.exp(scored.score - ranked[0].score) for scored in ranked]
+    weights = [math.exp(scored_signature.score - ranked[0].score) for scored_signature in ranked]
     hypotheses = [
         Hypothesis(
             s.signature.fault,
@@ -192,17 +192,17 @@ def rank_signatures(evidences: list[Evidence]) -> list[ScoredSignature]:
     return sorted(_raise_lookalike([*scored_hypotheses, unknown]), key=lambda s: -s.score)
 
 
-def _raise_lookalike(scored: list[ScoredSignature]) -> list[ScoredSignature]:
+def _raise_lookalike(scored_signatures: list[ScoredSignature]) -> list[ScoredSignature]:
     """Keep loss and a cap close rivals, if one of them is the best and the sign of a cap fits both."""
-    best = max(scored, key=lambda s: s.score)
+    best = max(scored_signatures, key=lambda s: s.score)
     clues = best.evidence.clues
     if best.signature.fault not in _THIN_LINK_FAULTS or Symptom.CAPPED not in best.evidence.weak & clues.keys():
-        return scored
+        return scored_signatures
     return [
         replace(s, score=max(s.score, best.score - MAX_LOOKALIKE_LEAD))
         if s.evidence is best.evidence and s.signature.fault in _THIN_LINK_FAULTS
         else s
-        for s in scored
+        for s in scored_signatures
     ]
 
 

@@ -110,7 +110,7 @@ def evaluate_run(state: RunState, setting: RunSetting) -> Run:
 def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[CriterionVerdict, ...]]:
     """Return the seconds to detection and to recovery, and every criterion evaluated on the samples so far."""
     incidents = list(state.incidents.values())
-    detection_times = [at for i in incidents for at in i.find_detection_times().values()]
+    detection_times = [detected_at for i in incidents for detected_at in i.find_detection_times().values()]
     detection = max(0.0, min(detection_times) - state.began) if detection_times and state.began is not None else None
     recovery = (
         state.recovered - state.revert_began if state.recovered is not None and state.revert_began is not None else None
@@ -150,10 +150,12 @@ def _find_detection_times(state: RunState) -> tuple[tuple[str, float], ...]:
     """Return the first detection by each vantage point, in seconds after the first injection; the earliest first."""
     first: dict[str, float] = {}
     for incident in state.incidents.values():
-        for vantage, at in incident.find_detection_times().items():
-            first[vantage] = min(at, first.get(vantage, at))
+        for vantage, detected_at in incident.find_detection_times().items():
+            first[vantage] = min(detected_at, first.get(vantage, detected_at))
     began = state.began or 0.0
-    return tuple(sorted(((v, max(0.0, at - began)) for v, at in first.items()), key=lambda pair: pair[1]))
+    return tuple(
+        sorted(((v, max(0.0, detected_at - began)) for v, detected_at in first.items()), key=lambda pair: pair[1])
+    )
 
 
 def _describe_diagnoses(state: RunState) -> str:
@@ -243,7 +245,7 @@ def _find_stop_reason(state: RunState) -> str:
     return ""
 
 
-def _list_surprises(state: RunState, unintended: Sequence[str]) -> tuple[str, ...]:
+def _list_surprises(state: RunState, unintended_components: Sequence[str]) -> tuple[str, ...]:
     surprises = [*describe_outage(state.fault_samples), *state.minor_failures]
     if state.check is not None and state.check.error:
         surprises.append(f"the consistency check: {state.check.error}")
@@ -253,8 +255,8 @@ def _list_surprises(state: RunState, unintended: Sequence[str]) -> tuple[str, ..
             f"the hypothesis did not hold {len(unmet_states)} of {len(state.during)} times while the method ran: "
             f"{unmet_states[0].why}"
         )
-    if unintended:
-        surprises.append(f"{', '.join(unintended)} deviated, although no fault was injected there")
+    if unintended_components:
+        surprises.append(f"{', '.join(unintended_components)} deviated, although no fault was injected there")
     if state.began is not None and not state.incidents:
         surprises.append("nothing was detected: no vantage point saw the fault")
     for injection in state.injections:

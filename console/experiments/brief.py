@@ -34,9 +34,9 @@ class KnownState(NamedTuple):
     previous: Sequence[str] = ()  # lines about earlier runs
 
 
-def build_brief(e: Experiment, known: KnownState | None) -> str:
+def build_brief(e: Experiment, known_state: KnownState | None) -> str:
     """Return the brief (Markdown)."""
-    known = known or KnownState()
+    known_state = known_state or KnownState()
 
     def format_context(name: str, recorded: Sequence[str] = ()) -> str:
         return f"{CONTEXT_LABELS[name]}: {'; '.join([*e.context.get(name, ()), *recorded]) or NOTHING_KNOWN}"
@@ -58,9 +58,9 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
         f"Environment: {e.environment}. Type: {e.type}. Scope: {e.scope or 'none given'}.",
         f"Steady state: latency < {limits.latency_ms:g} ms, errors < {limits.errors_percent:g} %, "
         f"coverage {limits.coverage_percent:g} %.",
-        f"Baseline: {known.baseline or 'not measured yet; the run measures it first'}",
-        format_context("known_issues", known.issues),
-        format_context("recent_changes", known.changes),
+        f"Baseline: {known_state.baseline or 'not measured yet; the run measures it first'}",
+        format_context("known_issues", known_state.issues),
+        format_context("recent_changes", known_state.changes),
         "",
         "## Objective",
         f"Confirm or reject the hypothesis within {e.duration_s:g} s of fault.",
@@ -88,7 +88,7 @@ def build_brief(e: Experiment, known: KnownState | None) -> str:
     ]
     # A valid criterion is a metric and a number; redaction would take the number of `logged_secrets` for a secret.
     criteria = [f"- {strip_unprintable(c)}" for c in e.criteria] or ["- steady state holds again after the revert"]
-    previous = ["", "## Previous Run", *known.previous] if known.previous else []
+    previous = ["", "## Previous Run", *known_state.previous] if known_state.previous else []
     return "\n".join([*map(clean_line, lines), *criteria, *map(clean_line, previous)]) + "\n"
 
 
@@ -101,17 +101,18 @@ class UnknownRunError(LookupError):
     """No run of this machine has the id."""
 
 
-async def load_known_state(db: Database, experiment: Experiment, previous: str | None) -> KnownState:
-    """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and `previous`
-    name. Live clusters come before simulated ones. Raises UnknownRunError for `previous`, and StorageError."""
+async def load_known_state(db: Database, experiment: Experiment, previous_run: str | None) -> KnownState:
+    """Return the newest baseline, unresolved tickets and repository events, with the runs that the file and
+    `previous_run` name. Live clusters come before simulated ones. Raises UnknownRunError for `previous_run`, and
+    StorageError."""
     earlier_runs: list[str] = []
     names = list(experiment.context.get("previous_runs", ()))
-    if previous:
-        names.append(previous)
+    if previous_run:
+        names.append(previous_run)
     for name in names:
         run = await runs.find_run(db, name)
-        if run is None and name == previous:
-            raise UnknownRunError(f"no run {previous!r}")
+        if run is None and name == previous_run:
+            raise UnknownRunError(f"no run {previous_run!r}")
         earlier_runs += _describe_run(run) if run is not None else [f"{name}: not stored on this machine"]
     unresolved_tickets = sorted(
         await tickets.list_tickets(db, unresolved=True), key=lambda t: t.mode != Mode.LIVE.value
@@ -125,8 +126,10 @@ async def load_known_state(db: Database, experiment: Experiment, previous: str |
 
 
 async def _describe_baseline(db: Database) -> str:
-    for listed in sorted(await runs.list_newest_runs(db, MAX_RUNS_SEARCHED), key=lambda r: r.mode != Mode.LIVE.value):
-        run = await runs.find_run(db, listed.id) or listed
+    for listed_run in sorted(
+        await runs.list_newest_runs(db, MAX_RUNS_SEARCHED), key=lambda r: r.mode != Mode.LIVE.value
+    ):
+        run = await runs.find_run(db, listed_run.id) or listed_run
         figures = [
             f"{row['measure']} {format_number(value)} {row.get('unit')}"
             for row in map(read_mapping, read_list(run.facts.get("behaviour")))

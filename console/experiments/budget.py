@@ -31,21 +31,21 @@ def calculate_max_target_seconds(e: Experiment) -> float:
     return e.max_targets * e.duration_s
 
 
-def find_budget_excess(budget: Budget, spent: CampaignSpending, following: Experiment) -> str:
+def find_budget_excess(budget: Budget, spending: CampaignSpending, next_experiment: Experiment) -> str:
     """Return why the next run must not begin, with the numbers; empty if it may."""
-    name = following.name
-    min_s = calculate_min_seconds(following)
-    targets = calculate_max_target_seconds(following)
-    if budget.max_targets is not None and following.max_targets > budget.max_targets:
-        return f"blast radius: {name} may take {following.max_targets} targets, {budget.max_targets} are allowed"
-    if budget.time_s is not None and spent.time_s + min_s > budget.time_s:
-        detail = "" if spent.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f} s"
-        return f"time budget: {spent.time_s:.0f} of {budget.time_s:g} s{detail}"
-    if budget.target_s is not None and spent.target_s + targets > budget.target_s:
-        detail = "" if spent.target_s >= budget.target_s else f", and {name} may take {targets:g}"
-        return f"blast radius: {spent.target_s:.0f} of {budget.target_s:g} target-seconds{detail}"
-    if budget.slo is not None and budget.bad_s is not None and spent.bad_s >= budget.bad_s:
-        return f"error budget: {spent.bad_s:.0f} of {budget.bad_s:g} s outside the SLO"
+    name = next_experiment.name
+    min_s = calculate_min_seconds(next_experiment)
+    targets = calculate_max_target_seconds(next_experiment)
+    if budget.max_targets is not None and next_experiment.max_targets > budget.max_targets:
+        return f"blast radius: {name} may take {next_experiment.max_targets} targets, {budget.max_targets} are allowed"
+    if budget.time_s is not None and spending.time_s + min_s > budget.time_s:
+        detail = "" if spending.time_s >= budget.time_s else f", and {name} takes at least {min_s:.0f} s"
+        return f"time budget: {spending.time_s:.0f} of {budget.time_s:g} s{detail}"
+    if budget.target_s is not None and spending.target_s + targets > budget.target_s:
+        detail = "" if spending.target_s >= budget.target_s else f", and {name} may take {targets:g}"
+        return f"blast radius: {spending.target_s:.0f} of {budget.target_s:g} target-seconds{detail}"
+    if budget.slo is not None and budget.bad_s is not None and spending.bad_s >= budget.bad_s:
+        return f"error budget: {spending.bad_s:.0f} of {budget.bad_s:g} s outside the SLO"
     return ""
 
 
@@ -79,11 +79,11 @@ def calculate_seconds_outside(samples: Sequence[Sample], slo: Slo) -> tuple[floa
     """
     lowest = None if (before := measure_baseline(samples)) is None else before * slo.throughput_percent / 100
     bad = blind = 0.0
-    for one, following in itertools.pairwise(samples):
-        seconds = max(0.0, following.t - one.t)
+    for sample, next_sample in itertools.pairwise(samples):
+        seconds = max(0.0, next_sample.t - sample.t)
         counted_s = min(seconds, MAX_GAP_S)
         blind += seconds - counted_s
-        verdict = _is_within_slo(following, slo, lowest)
+        verdict = _is_within_slo(next_sample, slo, lowest)
         bad += counted_s if verdict is False else 0.0
         blind += counted_s if verdict is None else 0.0
     return bad, blind

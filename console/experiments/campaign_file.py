@@ -66,11 +66,11 @@ def _build_axis_error(problems: list[FileProblem]) -> AxisError:
     return AxisError(f"{worst.field}: {worst.message}", worst.exit_code, worst.code)
 
 
-def _set_axis(e: Experiment, raw: dict[str, Any], axis: str, value: Any) -> None:
+def _set_axis(e: Experiment, document: dict[str, Any], axis: str, value: Any) -> None:
     injection_arguments = [
-        a["provider"]["arguments"] for s, a in zip(e.method, raw["method"], strict=True) if s.injects
+        a["provider"]["arguments"] for s, a in zip(e.method, document["method"], strict=True) if s.injects
     ]
-    block = next(b for b in raw["extensions"] if isinstance(b, dict) and b.get("name") == EXTENSION_NAME)
+    block = next(b for b in document["extensions"] if isinstance(b, dict) and b.get("name") == EXTENSION_NAME)
     if not injection_arguments:
         raise AxisError(f"{axis}: {e.name} injects nothing, so nothing can vary")
     if axis == TARGET_AXIS:
@@ -89,10 +89,10 @@ def _set_axis(e: Experiment, raw: dict[str, Any], axis: str, value: Any) -> None
         _set_parameter(e, injection_arguments, axis, value)
 
 
-def _set_parameter(e: Experiment, injecting: list[dict[str, Any]], axis: str, value: Any) -> None:
-    having_parameter = [a for a in injecting if any(p.name == axis for p in FAULTS[str(a["kind"])].params)]
+def _set_parameter(e: Experiment, injecting_steps: list[dict[str, Any]], axis: str, value: Any) -> None:
+    having_parameter = [a for a in injecting_steps if any(p.name == axis for p in FAULTS[str(a["kind"])].params)]
     if not having_parameter:
-        parameters = dict.fromkeys(p.name for a in injecting for p in FAULTS[str(a["kind"])].params)
+        parameters = dict.fromkeys(p.name for a in injecting_steps for p in FAULTS[str(a["kind"])].params)
         raise AxisError(f"{axis}: {e.name} has the axes {', '.join([TARGET_AXIS, DURATION_AXIS, *parameters])}")
     for arguments in having_parameter:
         arguments["params"] = {**(arguments.get("params") or {}), axis: value}
@@ -141,15 +141,15 @@ class _Validator:
             digest,
         )
 
-    def _check_fields(self, path: str, table: Any, allowed: Sequence[str]) -> Mapping[str, Any]:
+    def _check_fields(self, path: str, table: Any, allowed_fields: Sequence[str]) -> Mapping[str, Any]:
         """Return the mapping after a check of its field names; an empty one, with a problem, if it is no mapping."""
         if not isinstance(table, dict):
-            self.add_problem(path, f"expected a mapping with some of {', '.join(allowed)}")
+            self.add_problem(path, f"expected a mapping with some of {', '.join(allowed_fields)}")
             return {}
         for name in table:
-            if name not in allowed:
-                nearest_name = find_nearest(str(name), allowed)
-                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(allowed)}"
+            if name not in allowed_fields:
+                nearest_name = find_nearest(str(name), allowed_fields)
+                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(allowed_fields)}"
                 self.add_problem(f"{path}/{name}".lstrip("/"), f"no such field; {hint}")
         return table
 
@@ -190,14 +190,14 @@ class _Validator:
         return [] if experiment is None else self._build_variants(path, location, experiment, matrix, repeat, budget)
 
     def _build_variants(
-        self, path: str, where: str, e: Experiment, matrix: Matrix, repeat: int, budget: Budget
+        self, path: str, location: str, e: Experiment, matrix: Matrix, repeat: int, budget: Budget
     ) -> list[CampaignItem]:
         items: list[CampaignItem] = []
         for axes in list_combinations(matrix)[: MAX_ITEMS + 1]:
             try:
                 result = build_variant(e, axes)
             except AxisError as error:
-                self.add_problem(where, f"{e.name}: {error}", error.exit_code, error.code)
+                self.add_problem(location, f"{e.name}: {error}", error.exit_code, error.code)
                 return []
             items += [CampaignItem(e.name, axes, result)] * repeat
         if budget.max_targets is not None and e.max_targets > budget.max_targets:
@@ -273,11 +273,11 @@ class _Validator:
         slo_fields = self._check_fields("budget/slo", table, SLO_FIELDS)
         defaults = SteadyStateLimits()
 
-        def read_number(name: str, low: float, high: float, unit: str, default: float | None) -> float:
+        def read_number(name: str, minimum: float, maximum: float, unit: str, default: float | None) -> float:
             if default is None and name not in slo_fields:
                 self.add_problem("budget/slo", f"{name} is missing: {unit}")
-            value = self._read_number(f"budget/slo/{name}", slo_fields.get(name), low, high, unit)
-            return (default or low) if value is None else value
+            value = self._read_number(f"budget/slo/{name}", slo_fields.get(name), minimum, maximum, unit)
+            return (default or minimum) if value is None else value
 
         return Slo(
             read_number("availability", 50, 99.9999, "percent of the window, as in 99.9", None),
@@ -290,11 +290,11 @@ class _Validator:
             read_number("throughput_percent", 0, 100, "percent of the baseline", 50.0),
         )
 
-    def _read_number(self, path: str, value: Any, low: float, high: float, unit: str) -> float | None:
+    def _read_number(self, path: str, value: Any, minimum: float, maximum: float, unit: str) -> float | None:
         if value is None:
             return None
-        if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
-            self.add_problem(path, f"{value!r} is not a number from {low:g} to {high:g} ({unit})")
+        if isinstance(value, bool) or not isinstance(value, (int, float)) or not minimum <= value <= maximum:
+            self.add_problem(path, f"{value!r} is not a number from {minimum:g} to {maximum:g} ({unit})")
             return None
         return float(value)
 

@@ -58,7 +58,7 @@ def _describe_error(error: Exception) -> str:
 def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     from chaoslib.extension import validate_extensions
 
-    for name, kind, what in (
+    for name, kind, description in (
         ("configuration", dict, "a mapping"),
         ("secrets", dict, "a mapping"),
         ("tags", list, "a list"),
@@ -71,7 +71,7 @@ def _check_top_level(experiment: Mapping[str, Any]) -> Iterator[FieldProblem]:
     ):
         value = experiment.get(name)
         if value is not None and not isinstance(value, kind):
-            yield name, f"expected {what}"
+            yield name, f"expected {description}"
     for n, tag in enumerate(read_list(experiment.get("tags"))):
         if not isinstance(tag, str) or not tag:
             yield f"tags/{n}", "experiment tags must be a non-empty string"
@@ -149,8 +149,8 @@ def _check_activity(path: str, activity: Any) -> Iterator[FieldProblem]:
         yield f"{path}/provider", "a provider is a mapping"
         return
     wrong = [
-        (f"{at}{_find_field(message, activity)}", message)
-        for at, message in _run_check(path, lambda: ensure_activity_is_valid(activity))
+        (f"{field_path}{_find_field(message, activity)}", message)
+        for field_path, message in _run_check(path, lambda: ensure_activity_is_valid(activity))
     ]
     yield from wrong
     limit = read_mapping(activity.get("provider")).get("timeout")

@@ -96,7 +96,7 @@ class OpenedExperiment:
         )
         return self._build_result(run, resolved_activity)
 
-    def evaluate_hypothesis(self, sample: Mapping[str, Any], when: str) -> dict[str, Any]:
+    def evaluate_hypothesis(self, sample: Mapping[str, Any], phase: str) -> dict[str, Any]:
         """Run every probe with its own tolerance; the console's own probes are answered from `sample`."""
         from chaoslib.hypothesis import run_steady_state_hypothesis
 
@@ -106,10 +106,10 @@ class OpenedExperiment:
         state = run_steady_state_hypothesis(
             probe_experiment, self.configuration, self.secrets, dry=self.dry, event_registry=self._events
         )
-        if when == "during":
+        if phase == "during":
             self.journal["steady_states"]["during"].append(state)
         else:
-            self.journal["steady_states"][when or "before"] = state
+            self.journal["steady_states"][phase or "before"] = state
         results = [
             self._build_result(run, self._resolve_reference(probe))
             for run, probe in zip(state["probes"], probes, strict=False)
@@ -188,8 +188,8 @@ def _shorten_texts(value: Any) -> Any:
 class ToolkitServer:
     """Answers questions about one experiment at a time."""
 
-    def __init__(self, out: TextIO) -> None:
-        self._output = out
+    def __init__(self, output: TextIO) -> None:
+        self._output = output
         self._lock = threading.Lock()
         self._opened_experiment: OpenedExperiment | None = None
 

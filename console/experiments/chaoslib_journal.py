@@ -130,15 +130,17 @@ def _round_value(value: float | None) -> float | None:
     return None if value is None else round(value, 1)
 
 
-def _build_hypothesis_state(run: Run, met: bool | None, asked: HypothesisState | None) -> dict[str, Any] | None:
+def _build_hypothesis_state(
+    run: Run, is_met: bool | None, probed_state: HypothesisState | None
+) -> dict[str, Any] | None:
     """Return the steady state as the protocol measured it, with the answer of each probe in the file."""
-    if met is None:
+    if is_met is None:
         return None
     hypothesis = run.experiment.raw.get("steady-state-hypothesis")
     declared_probes: Sequence[Any] = hypothesis.get("probes", ()) if isinstance(hypothesis, Mapping) else ()
-    results = asked.probes if asked is not None else ()
+    results = probed_state.probes if probed_state is not None else ()
     return {
-        "steady_state_met": met,
+        "steady_state_met": is_met,
         "probes": [
             {
                 "activity": probe,
@@ -159,16 +161,16 @@ def _build_revert_activity(mark: RunMark) -> PlayedActivity:
     return PlayedActivity("rollbacks", activity, mark.message == Outcome.COMPLETE, mark.message, mark.t, mark.t)
 
 
-def _build_entry(run: Run, played: PlayedActivity, zero: float) -> dict[str, Any]:
+def _build_entry(run: Run, played_activity: PlayedActivity, zero: float) -> dict[str, Any]:
     entry: dict[str, Any] = {
-        "activity": dict(played.activity),
-        "output": played.message,
-        "status": "succeeded" if played.succeeded else "failed",
-        "start": _format_iso_time(run.began_wall + played.began - zero),
-        "end": _format_iso_time(run.began_wall + played.ended - zero),
-        "duration": round(played.ended - played.began, 3),
+        "activity": dict(played_activity.activity),
+        "output": played_activity.message,
+        "status": "succeeded" if played_activity.succeeded else "failed",
+        "start": _format_iso_time(run.began_wall + played_activity.began - zero),
+        "end": _format_iso_time(run.began_wall + played_activity.ended - zero),
+        "duration": round(played_activity.ended - played_activity.began, 3),
     }
-    return entry if played.succeeded else {**entry, "exception": [played.message]}
+    return entry if played_activity.succeeded else {**entry, "exception": [played_activity.message]}
 
 
 def _format_iso_time(wall: float) -> str:

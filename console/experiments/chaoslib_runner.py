@@ -92,13 +92,13 @@ class ToolkitProcess:
         _refuse_errors(activity, run.get("output"))
         return _format_line(run.get("output"))
 
-    async def evaluate_hypothesis(self, sample: Sample, when: str = "before") -> HypothesisState | None:
+    async def evaluate_hypothesis(self, sample: Sample, phase: str = "before") -> HypothesisState | None:
         """Run every probe of the file's own steady-state hypothesis; return None if it has none.
 
         The console's own probes are answered from `sample`, the latest measurements. Raises RuntimeError.
 
         Args:
-            when: Before, during or after the method.
+            phase: Before, during or after the method.
         """
         declared_hypothesis = self._experiment.get("steady-state-hypothesis")
         probes = declared_hypothesis.get("probes") if isinstance(declared_hypothesis, Mapping) else None
@@ -106,7 +106,7 @@ class ToolkitProcess:
             return None
         await self.open()
         seconds = sum(_get_timeout(p) + _sum_pauses(p) for p in probes if isinstance(p, Mapping))
-        state = await self._request(seconds, op="hypothesis", sample=to_builtins(sample), when=when)
+        state = await self._request(seconds, op="hypothesis", sample=to_builtins(sample), when=phase)
         runs = state.get("probes") or []
         results = tuple(_build_result(probe, runs[n] if n < len(runs) else None) for n, probe in enumerate(probes))
         return HypothesisState(bool(state.get("steady_state_met")), results)
@@ -198,17 +198,17 @@ class ToolkitProcess:
             words = chunk.decode(errors="replace").strip().rpartition("\n")[2]
             self._last_error_line = words or self._last_error_line
 
-    def _fail_all(self, why: str) -> None:
-        for waiting in self._pending_requests.values():
-            if not waiting.done():
-                waiting.set_result({"error": why})
+    def _fail_all(self, reason: str) -> None:
+        for future in self._pending_requests.values():
+            if not future.done():
+                future.set_result({"error": reason})
 
-    async def _end_process(self, why: str) -> None:
+    async def _end_process(self, reason: str) -> None:
         """End the process with all its children."""
         process = self._process
         self._process = None
         self._is_open = False
-        self._fail_all(why)
+        self._fail_all(reason)
         if process is None:
             return
         with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -20,14 +20,16 @@ _VARIABLE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 
 
 class ExperimentSecrets:
-    """The values of `secrets`, and of the keys in `configuration` (`declared`: as in the file) with a secret's name."""
+    """The values of `secrets`, and of the keys in `configuration` with a secret's name in the file."""
 
     def __init__(
-        self, configuration: Mapping[str, Any], secrets: Mapping[str, Any], declared: Mapping[str, Any]
+        self, configuration: Mapping[str, Any], secrets: Mapping[str, Any], declared_configuration: Mapping[str, Any]
     ) -> None:
         groups = {k: v if isinstance(v, Mapping) else {k: v} for k, v in secrets.items()}
         named_secrets = [(str(n), v) for group in groups.values() for n, v in group.items()]
-        named_secrets += [(str(n), v) for n, v in configuration.items() if is_secret(str(n), declared.get(n))]
+        named_secrets += [
+            (str(n), v) for n, v in configuration.items() if is_secret(str(n), declared_configuration.get(n))
+        ]
         self.values = sorted({leaf for _, v in named_secrets for leaf in _iterate_leaves(v)})
         self._short_names = {
             n for n, v in named_secrets if any(len(leaf) < MIN_SECRET_LENGTH for leaf in _iterate_leaves(v))
@@ -63,12 +65,14 @@ def remove_inline_secrets(experiment: Mapping[str, Any]) -> dict[str, Any]:
     return whole_experiment
 
 
-def restore_inline_secrets(written: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
+def restore_inline_secrets(written_document: Mapping[str, Any], file: Mapping[str, Any]) -> dict[str, Any]:
     """Return a stored file with the secrets that `remove_inline_secrets` removed, taken from the original file.
 
     Raises KeyError if that does not have them any more.
     """
-    return {k: _restore_value(v, file, k) if k in ("secrets", "configuration") else v for k, v in written.items()}
+    return {
+        k: _restore_value(v, file, k) if k in ("secrets", "configuration") else v for k, v in written_document.items()
+    }
 
 
 def _restore_value(value: Any, holder: Any, key: str) -> Any:
@@ -93,11 +97,11 @@ def is_secret(name: str, value: Any) -> bool:
 
 def _iterate_leaves(value: Any) -> Iterator[str]:
     if isinstance(value, Mapping):
-        for inner in value.values():
-            yield from _iterate_leaves(inner)
+        for item in value.values():
+            yield from _iterate_leaves(item)
     elif isinstance(value, (list, tuple)):
-        for inner in value:
-            yield from _iterate_leaves(inner)
+        for item in value:
+            yield from _iterate_leaves(item)
     elif value is not None and not isinstance(value, bool) and str(value):
         yield str(value)
 
@@ -107,7 +111,7 @@ def _find_variable_names(value: Any) -> set[str]:
     if isinstance(value, str):
         return {a or b for a, b in _VARIABLE_PATTERN.findall(value)}
     if isinstance(value, Mapping):
-        return {n for inner in value.values() for n in _find_variable_names(inner)}
+        return {n for item in value.values() for n in _find_variable_names(item)}
     if not isinstance(value, (list, tuple)):
         return set()
-    return {name for inner in value for name in _find_variable_names(inner)}
+    return {name for item in value for name in _find_variable_names(item)}

@@ -170,8 +170,8 @@ class PromptFields:
         matching_fields = [
             f for f in self._fields if f.lines and re.fullmatch(pattern, re.sub("[_-]", " ", f.name.lower()))
         ]
-        for one in matching_fields:
-            one.used = one.used or not keep
+        for prompt_field in matching_fields:
+            prompt_field.used = prompt_field.used or not keep
         return matching_fields
 
     def find_text(self, pattern: str, *, keep: bool = False) -> str:
@@ -267,19 +267,19 @@ def _derive_fields(own_block: dict[str, Any], kind: str | None) -> dict[str, Any
     return derived_fields
 
 
-def _read_required_fields(prompt: PromptFields, whole: str) -> dict[str, Any]:
+def _read_required_fields(prompt: PromptFields, full_text: str) -> dict[str, Any]:
     """Return the required fields of the console's block, FILL IN where the request is silent."""
-    match = _HYPOTHESIS_PATTERN.search(whole)
+    match = _HYPOTHESIS_PATTERN.search(full_text)
     hypothesis = prompt.find_text("hypothesis").strip('"') or (match[0] if match else "")
     environment = prompt.find_text(r"(\w+ )?environment") or " ".join(find_in_sentences("environment", prompt.text))
-    limit = _find_target_count(prompt, whole)
+    limit = _find_target_count(prompt, full_text)
     stated_fields = {
         "experiment_type": _find_choice(prompt.find_text("(experiment )?type"), EXPERIMENT_TYPES),
         "target_component": _find_target(prompt),
         "hypothesis": hypothesis and f"{clean_line(hypothesis, 1000).strip(' .')}.",
         "environment": _find_choice(environment, ENVIRONMENTS),
         "blast_radius": limit and {"max_targets": limit},
-        "duration": _find_duration(prompt, whole),
+        "duration": _find_duration(prompt, full_text),
         "rollback_plan": prompt.list_entries(r"rollback( \w+)?"),
     }
     return {"name": EXTENSION_NAME, "version": 1, **{name: value or FILL_IN for name, value in stated_fields.items()}}
@@ -291,7 +291,7 @@ def _read_optional_fields(prompt: PromptFields, gaps: list[str]) -> dict[str, An
     def parse_all(name: str, entries: list[str], parse: Callable[[str], object]) -> list[str]:
         understood = []
         joint = r",? or " if name == "abort_if" else r",? and "  # each part then holds by itself
-        for entry in (part for whole in entries for part in _split_conditions(whole, joint)):
+        for entry in (part for entry_text in entries for part in _split_conditions(entry_text, joint)):
             condition = _translate_condition(entry)
             try:
                 parse(condition)
@@ -352,8 +352,8 @@ def _find_params(kind: str, text: str) -> dict[str, int]:
 def _translate_condition(text: str) -> str:
     """Return a condition in the console's words: `Recovery time < 2 minutes` is `recovery < 120 s`."""
     text = _write_times_in_digits(text)
-    for plain, own in _PLAIN_WORDS:
-        text = re.sub(rf"(?i)\b(?:{plain})\b", own, text)
+    for plain_word, console_word in _PLAIN_WORDS:
+        text = re.sub(rf"(?i)\b(?:{plain_word})\b", console_word, text)
     return _SECONDS_PATTERN.sub(lambda time: f"{_to_seconds(time)} s", text[:1].lower() + text[1:])
 
 
@@ -369,12 +369,12 @@ def _to_seconds(time: re.Match[str]) -> float:
 def _find_choice(text: str, choices: tuple[str, ...]) -> str:
     """Return the choice that a text begins with, or the only one that it names."""
     places = {choice: at for choice in choices if (at := _find_word(choice.lower(), text.lower())) >= 0}
-    return next((choice for choice, at in places.items() if at == 0 or len(places) == 1), "")
+    return next((choice for choice, position in places.items() if position == 0 or len(places) == 1), "")
 
 
-def _find_duration(prompt: PromptFields, whole: str) -> float | None:
+def _find_duration(prompt: PromptFields, full_text: str) -> float | None:
     """Return the seconds of the fault. A field for them decides alone: other times are limits of other things."""
-    duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(whole))
+    duration_match = re.search(r"(?i)\b(?:for|lasts) \d.{0,20}|\d+ s of fault", _write_times_in_digits(full_text))
     stated_duration = prompt.find_text(r"(\w+ )?duration")
     first_lasting = duration_match[0] if duration_match else ""
     texts = [stated_duration] if stated_duration else [prompt.find_text(_INJECTION_FIELD), first_lasting]
@@ -382,8 +382,8 @@ def _find_duration(prompt: PromptFields, whole: str) -> float | None:
     return next((_to_seconds(time) for time in times if time), None)
 
 
-def _find_target_count(prompt: PromptFields, whole: str) -> int | None:
-    count = _COUNT_PATTERN.match(prompt.find_text("blast radius", keep=True)) or _TARGETS_PATTERN.search(whole)
+def _find_target_count(prompt: PromptFields, full_text: str) -> int | None:
+    count = _COUNT_PATTERN.match(prompt.find_text("blast radius", keep=True)) or _TARGETS_PATTERN.search(full_text)
     if count is None:
         return None
     return _COUNT_BY_WORD.get(count[1].lower()) or int(count[1])

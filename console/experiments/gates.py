@@ -29,28 +29,30 @@ class RunEnding(Struct, frozen=True):
 
 
 def evaluate_mandatory_gates(
-    state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding | None = None
+    state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding | None = None
 ) -> tuple[GateResult, ...]:
     """Return the five gates that decide whether a run counts."""
     return (
-        GateResult("Rollback Complete", True, *_evaluate_rollback(state, ending)),
-        GateResult("No Data Corruption", True, *_evaluate_data(state, ending)),
-        GateResult("Hypothesis Tested", True, *_evaluate_hypothesis(state, verdicts, ending)),
-        GateResult("Blast Radius Measured", True, *_evaluate_measurement(state, ending)),
-        GateResult("Safety Observed", True, *_evaluate_safety(ending)),
+        GateResult("Rollback Complete", True, *_evaluate_rollback(state, run_ending)),
+        GateResult("No Data Corruption", True, *_evaluate_data(state, run_ending)),
+        GateResult("Hypothesis Tested", True, *_evaluate_hypothesis(state, verdicts, run_ending)),
+        GateResult("Blast Radius Measured", True, *_evaluate_measurement(state, run_ending)),
+        GateResult("Safety Observed", True, *_evaluate_safety(run_ending)),
     )
 
 
 def evaluate_all_gates(
-    state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding
+    state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding
 ) -> tuple[GateResult, ...]:
     """Return all gates at the end of a run: the mandatory ones and those that are for information."""
     experiment = state.experiment
     return (
-        *evaluate_mandatory_gates(state, verdicts, ending),
-        GateResult("Repeatability", False, bool(experiment.source), ending.rerun_command or experiment.source),
+        *evaluate_mandatory_gates(state, verdicts, run_ending),
+        GateResult("Repeatability", False, bool(experiment.source), run_ending.rerun_command or experiment.source),
         GateResult("Automation Ready", False, True, "headless, with an exit code"),
-        GateResult("Monitoring Captured", False, bool(ending.record), ending.record or "no flight record was kept"),
+        GateResult(
+            "Monitoring Captured", False, bool(run_ending.record), run_ending.record or "no flight record was kept"
+        ),
     )
 
 
@@ -71,9 +73,9 @@ def describe_blast_radius(state: RunState) -> str:
     return f"intended {', '.join(intended)}; affected {', '.join(deviated) or 'nothing'}"
 
 
-def _evaluate_rollback(state: RunState, ending: RunEnding | None) -> _GateVerdict:
+def _evaluate_rollback(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     complete = state.rollback is Outcome.COMPLETE
-    if ending is not None:
+    if run_ending is not None:
         details = "; ".join(r.detail for r in state.reverts) or "nothing was injected"
         return complete and state.steady_after is not False, f"{state.rollback}: {details}"
     if state.reverts:
@@ -81,8 +83,8 @@ def _evaluate_rollback(state: RunState, ending: RunEnding | None) -> _GateVerdic
     return None, f"{len(state.injections)} injected, nothing reverted yet" if state.injections else "nothing injected"
 
 
-def _evaluate_data(state: RunState, ending: RunEnding | None) -> _GateVerdict:
-    passed, message = _evaluate_canary(state, ending)
+def _evaluate_data(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
+    passed, message = _evaluate_canary(state, run_ending)
     if (check := state.evaluate_check()) is None:
         return passed, message
     if check.analysis.verdict is Verdict.VIOLATED:
@@ -92,35 +94,35 @@ def _evaluate_data(state: RunState, ending: RunEnding | None) -> _GateVerdict:
     return passed, f"{format_analysis(check.analysis)}; canary: {message}"
 
 
-def _evaluate_canary(state: RunState, ending: RunEnding | None) -> _GateVerdict:
+def _evaluate_canary(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
     if not state.experiment.canary:
         return True, "not checked: the file or `--no-canary` leaves the canary records out"
     if state.unchecked:
         return True, f"not checked: {state.unchecked}"
-    if ending is not None:
+    if run_ending is not None:
         return state.canary if state.began is not None else (True, "nothing was injected")
     is_canary_written = state.began is not None and state.canary[0] is None
     return state.canary[0], "records are written, to be read back at the end" if is_canary_written else state.canary[1]
 
 
 def _evaluate_hypothesis(
-    state: RunState, verdicts: Sequence[CriterionVerdict], ending: RunEnding | None
+    state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding | None
 ) -> _GateVerdict:
     held_count = sum(v.passed is True for v in verdicts)
-    if ending is not None:
+    if run_ending is not None:
         criteria_text = f"{held_count} of {len(verdicts)} criteria held" if verdicts else "judged on steady state alone"
         is_tested = state.began is not None or not state.experiment.breaks
-        return is_tested and not ending.stopped, ending.stopped or criteria_text
+        return is_tested and not run_ending.stopped, run_ending.stopped or criteria_text
     if state.began is None:
         return None, "nothing is injected yet"
     return None, f"{held_count} of {len(verdicts)} criteria hold so far" if verdicts else "judged on steady state alone"
 
 
-def _evaluate_measurement(state: RunState, ending: RunEnding | None) -> _GateVerdict:
-    if ending is not None:
+def _evaluate_measurement(state: RunState, run_ending: RunEnding | None) -> _GateVerdict:
+    if run_ending is not None:
         if state.began is None:
             # A method that changes nothing has nothing to measure; one that never began was not measured.
-            harmless = not state.experiment.breaks and not ending.stopped
+            harmless = not state.experiment.breaks and not run_ending.stopped
             return harmless or None, "not measured: nothing was injected"
         has_fault_phase = any(s.phase == "fault" for s in state.samples)
         return has_fault_phase, f"{len(state.samples)} samples of every component; {describe_blast_radius(state)}"
@@ -132,11 +134,11 @@ def _evaluate_measurement(state: RunState, ending: RunEnding | None) -> _GateVer
     return True, f"intended {', '.join(intended)}; deviates {', '.join(deviated) or 'nothing yet'}{detail}"
 
 
-def _evaluate_safety(ending: RunEnding | None) -> _GateVerdict:
-    if ending is None:
+def _evaluate_safety(run_ending: RunEnding | None) -> _GateVerdict:
+    if run_ending is None:
         return None, "the labels of all touched containers are read again at the end"
-    production = [e for e in ending.environments if e.lower() in ("production", "prod")]
-    named_environments = sorted(e for e in ending.environments if e != "none")
+    production = [e for e in run_ending.environments if e.lower() in ("production", "prod")]
+    named_environments = sorted(e for e in run_ending.environments if e != "none")
     return (
         not production,
         f"environment labels of the containers: {', '.join(named_environments) or 'none says production'}",

@@ -44,7 +44,9 @@ _NO_ELECTION = (
 )
 
 
-def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintended: Sequence[str]) -> tuple[str, ...]:
+def list_advice(
+    state: RunState, verdicts: Sequence[CriterionVerdict], unintended_components: Sequence[str]
+) -> tuple[str, ...]:
     """Return recommendations; empty if everything held."""
     recommendations = _advise_on_crashes(state) or _advise_on_stop(state)
     by_metric = _get_advice_table(find_outage(state.fault_samples))
@@ -55,7 +57,7 @@ def list_advice(state: RunState, verdicts: Sequence[CriterionVerdict], unintende
     recommendations += _advise_on_run_outage(state, recommendations)
     if find_outage(state.fault_samples) and any(ERROR_CLASSES[c.error] == TIMED_OUT for c in state.effects.connections):
         recommendations.append(_ADVICE_BY_METRIC["latency"])
-    if unintended and _ADVICE_BY_METRIC["affected"] not in recommendations:
+    if unintended_components and _ADVICE_BY_METRIC["affected"] not in recommendations:
         recommendations.append(_ADVICE_BY_METRIC["affected"])
     if state.began is not None and not state.incidents:
         recommendations.append("a fault that nobody detects cannot be handled: add a signal for it before the next run")
@@ -72,13 +74,13 @@ def advise_on_outage(samples: Sequence[Sample]) -> list[str]:
     return [_get_advice_table(outage)["throughput_min" if outage.none_s >= MIN_OUTAGE_S else "throughput"]]
 
 
-def _get_advice_table(found: RunOutage | None) -> dict[str, str]:
+def _get_advice_table(outage: RunOutage | None) -> dict[str, str]:
     """Return the advice by metric. An outage longer than any election has a cause of its own, and so its own advice."""
-    longer = found is not None and found.none_s > MAX_ELECTION_S
+    longer = outage is not None and outage.none_s > MAX_ELECTION_S
     return {**_ADVICE_BY_METRIC, "throughput_min": _NO_ELECTION} if longer else _ADVICE_BY_METRIC
 
 
-def _advise_on_run_outage(state: RunState, given: Sequence[str]) -> list[str]:
+def _advise_on_run_outage(state: RunState, given_advice: Sequence[str]) -> list[str]:
     """Return advice on an outage, unless a criterion has already led to it."""
     recommendations = advise_on_outage(state.fault_samples)
     if not recommendations:
@@ -87,7 +89,7 @@ def _advise_on_run_outage(state: RunState, given: Sequence[str]) -> list[str]:
     criterion_advice = (
         [] if has_criterion else ["say how much may be lost: no success criterion limits throughput or throughput_min"]
     )
-    return [*(r for r in recommendations if r not in given), *criterion_advice]
+    return [*(r for r in recommendations if r not in given_advice), *criterion_advice]
 
 
 def _advise_on_crashes(state: RunState) -> list[str]:

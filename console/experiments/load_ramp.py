@@ -31,8 +31,8 @@ _START_TIME = "process_start_time_seconds"
 class LoadNotMeasuredError(Exception):
     """A load step could not be measured; the message is one line with the reason."""
 
-    def __init__(self, why: str) -> None:
-        super().__init__(f"could not be measured: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"could not be measured: {reason}")
 
 
 # -- the file -------------------------------------------------------------------------------------------------------

@@ -100,53 +100,53 @@ class ExperimentDocument(FileDocument, frozen=True):
     data: Mapping[str, Any]
 
 
-def read_document(path: Path, what: str = "an experiment") -> ExperimentDocument:
+def read_document(path: Path, document_kind: str = "an experiment") -> ExperimentDocument:
     """Read a file. Raises ReadingError.
 
     Args:
-        what: The expected content, for error messages.
+        document_kind: The expected content, for error messages.
     """
-    return select_experiment(read_documents(path, what), what)
+    return select_experiment(read_documents(path, document_kind), document_kind)
 
 
-def parse_document(raw: bytes, source: str, what: str = "an experiment") -> ExperimentDocument:
+def parse_document(raw_bytes: bytes, source: str, document_kind: str = "an experiment") -> ExperimentDocument:
     """Parse the bytes of a file. Raises ReadingError."""
-    return select_experiment(parse_documents(raw, source, what), what)
+    return select_experiment(parse_documents(raw_bytes, source, document_kind), document_kind)
 
 
-def select_experiment(documents: Sequence[FileDocument], what: str = "an experiment") -> ExperimentDocument:
+def select_experiment(documents: Sequence[FileDocument], document_kind: str = "an experiment") -> ExperimentDocument:
     """Return the only document. Raises ReadingError for several, for another tool's file, and for other data."""
     source = documents[0].source
     descriptions = (describe_content(document.data) for document in documents)
     if other_description := next(filter(None, descriptions), ""):
         raise OtherToolError(
-            f"{source}: this is a file of {other_description}, not {what} of this console; "
+            f"{source}: this is a file of {other_description}, not {document_kind} of this console; "
             f"`chaos-console experiment import {shlex.quote(source)} --out NEW.yaml` converts it"
         )
     if len(documents) > 1:
-        raise ReadingError(f"{documents[1].locate_field()}: a second document begins; {what} is a single one")
+        raise ReadingError(f"{documents[1].locate_field()}: a second document begins; {document_kind} is a single one")
     if not isinstance(documents[0].data, dict):
-        raise ReadingError(f"{source}:1: {what} is a mapping of fields")
+        raise ReadingError(f"{source}:1: {document_kind} is a mapping of fields")
     return ExperimentDocument(source, documents[0].data, documents[0].lines)
 
 
-def read_documents(path: Path, what: str = "an experiment") -> list[FileDocument]:
+def read_documents(path: Path, document_kind: str = "an experiment") -> list[FileDocument]:
     """Read every document of a file; at least one. Raises ReadingError."""
     try:
         raw = text_file.read_file(path, caps.EXPERIMENT_FILE)
     except OSError as error:
         raise ReadingError(f"{path}: {error.strerror}") from error
     except caps.ExcessError as error:
-        raise ReadingError(f"{path}: {error}; too large for {what}") from error
-    return parse_documents(raw, str(path), what)
+        raise ReadingError(f"{path}: {error}; too large for {document_kind}") from error
+    return parse_documents(raw, str(path), document_kind)
 
 
-def parse_documents(raw: bytes, source: str, what: str = "an experiment") -> list[FileDocument]:
+def parse_documents(raw_bytes: bytes, source: str, document_kind: str = "an experiment") -> list[FileDocument]:
     """Parse every document in the bytes of a file. Raises ReadingError."""
     try:
-        decoded_documents = _decode_documents(text_file.decode_text(raw, caps.EXPERIMENT_FILE))
+        decoded_documents = _decode_documents(text_file.decode_text(raw_bytes, caps.EXPERIMENT_FILE))
     except caps.ExcessError as error:
-        raise ReadingError(f"{source}: {error}; too large for {what}") from error
+        raise ReadingError(f"{source}: {error}; too large for {document_kind}") from error
     except yaml_text.YamlError as error:
         raise ReadingError(f"{source}:{error.line}: neither YAML nor JSON: {error}") from error
     except ValueError as error:
@@ -212,18 +212,18 @@ def sort_by_line(problems: Sequence[FileProblem]) -> list[FileProblem]:
 
 
 def add_complaints(
-    document: ExperimentDocument, checked: Experiment | list[FileProblem], complaints: Sequence[tuple[str, str]]
+    document: ExperimentDocument, check_result: Experiment | list[FileProblem], complaints: Sequence[tuple[str, str]]
 ) -> Experiment | list[FileProblem]:
     """Return the result of `check_experiment` with Chaos Toolkit's complaints about the same file (path of a field,
     message) added, except for fields that already have a problem."""
-    own_problems = [] if isinstance(checked, Experiment) else list(checked)
+    own_problems = [] if isinstance(check_result, Experiment) else list(check_result)
     named_fields = [p.field for p in own_problems]
     toolkit_problems = [
         FileProblem(document.locate_field(path), path or "file", message)
         for path, message in complaints
         if not any(_is_nested(path, field) for field in named_fields)
     ]
-    return sort_by_line([*own_problems, *toolkit_problems]) if own_problems or toolkit_problems else checked
+    return sort_by_line([*own_problems, *toolkit_problems]) if own_problems or toolkit_problems else check_result
 
 
 def _is_nested(path: str, field: str) -> bool:

@@ -40,12 +40,12 @@ class Execution:
     """One run of an experiment. `emit(what, message)` is called at every step, `seen(state)` at every sample."""
 
     def __init__(
-        self, experiment: Experiment, context: RunContext, emit: StepListener, seen: SampleListener | None = None
+        self, experiment: Experiment, context: RunContext, emit: StepListener, on_sample: SampleListener | None = None
     ) -> None:
         self.state = RunState(experiment)
         self._context = context
         self._emit = emit
-        self._on_sample = seen
+        self._on_sample = on_sample
         self._watches: dict[str, abort_conditions.AbortWatch] = {}  # by phase
         self._stop = asyncio.Event()
         self._file = FileHypothesis(self.state, context, self._stop_method)
@@ -95,11 +95,11 @@ class Execution:
         except RuntimeError as error:
             state.minor_failures.append(f"controls after the experiment: {error}")
 
-    async def _stop_check(self, running: CheckState) -> None:
+    async def _stop_check(self, check_state: CheckState) -> None:
         state = self.state
         if state.began is not None and Oracle.SETTLED in criteria.list_oracles(state.experiment.criteria):
             self._add_mark("waiting", f"the cluster has {state.experiment.recovery_s:g} s to settle")
-        state.check = await self._context.stop_check() or running
+        state.check = await self._context.stop_check() or check_state
         self._add_mark("checked", format_counts((state.evaluate_check() or state.check).analysis))
         for result in state.check.oracles:
             self._add_mark("not checked" if result.violations is None else "checked", result.message)
@@ -141,9 +141,9 @@ class Execution:
         self._add_mark("stopped", self.state.failed_fast or self.state.broken)
         self._stop.set()
 
-    def _add_mark(self, what: str, detail: str = "") -> None:
-        self.state.marks.append(RunMark(self._context.now(), what, detail))
-        self._emit(what, detail)
+    def _add_mark(self, event: str, detail: str = "") -> None:
+        self.state.marks.append(RunMark(self._context.now(), event, detail))
+        self._emit(event, detail)
 
     # -- samples ----------------------------------------------------------------------------------------------------
 
@@ -185,11 +185,15 @@ class Execution:
             self._add_mark("aborted", reason)
             self._stop.set()
 
-    def _find_abort_reason(self, tripped: abort_conditions.TrippedCondition | None) -> str:
+    def _find_abort_reason(self, tripped_condition: abort_conditions.TrippedCondition | None) -> str:
         """Return the met abort condition of this phase, or why the session was halted; empty if the run may go on."""
         if self.state.phase == "recovery":
-            return f"abort condition after the restore: {tripped}" if tripped is not None else ""
-        return f"abort condition: {tripped}" if tripped is not None else self._context.find_halt_reason()
+            return f"abort condition after the restore: {tripped_condition}" if tripped_condition is not None else ""
+        return (
+            f"abort condition: {tripped_condition}"
+            if tripped_condition is not None
+            else self._context.find_halt_reason()
+        )
 
     async def _wait_for(self, seconds: float) -> bool:
         """Wait for some seconds; return False if the run was stopped."""
@@ -250,14 +254,14 @@ class Execution:
             if is_sure or not await self._wait_for(POLL_S):
                 return
 
-    async def _wait_for_steady_rate(self, first: int) -> int:
+    async def _wait_for_steady_rate(self, first_index: int) -> int:
         """Move the baseline on until its rate is steady, or the time for that is over. Returns its first sample."""
         samples = self.state.samples
-        length = len(samples) - first
+        length = len(samples) - first_index
         deadline = self._context.now() + MAX_SETTLING_S
         has_reported = False
         while self._context.now() < deadline and not self._context.find_halt_reason():
-            window = samples[first:]
+            window = samples[first_index:]
             reason = describe_catch_up(window, self._context.cluster().workload) or describe_drift(window)
             if reason is None:
                 break
@@ -265,8 +269,8 @@ class Execution:
                 self._add_mark("settling", f"{reason}; the baseline waits for a steady rate")
                 has_reported = True
             await self._context.sleep(POLL_S)
-            first = len(samples) - length
-        return first
+            first_index = len(samples) - length
+        return first_index
 
     async def _write_canary(self) -> bool:
         """Write the canary records; return False if the run may not go on without them.
@@ -318,13 +322,13 @@ class Execution:
             await self._wait_for(state.began + state.experiment.duration_s - self._context.now())
         await self._apply_controls("method", "after")
 
-    async def _run_steps(self, beside: asyncio.TaskGroup) -> None:
+    async def _run_steps(self, background_tasks: asyncio.TaskGroup) -> None:
         """Run every step in turn. A step with `background` runs beside the following ones, until the end at most."""
         for step in self.state.experiment.method:
             if not await self._wait_for(get_pauses(step, self._dry)[0]):
                 return
             if step.raw.get("background") and not step.injects:
-                beside.create_task(self._perform_activity(step))
+                background_tasks.create_task(self._perform_activity(step))
                 await asyncio.sleep(0)  # let it begin before the next step
             elif not await self._run_step(step):
                 return
@@ -357,8 +361,8 @@ class Execution:
         self._add_mark("activity", f"{step.name}: {'left out of this dry run' if dry else message}")
         return True
 
-    def _record_activity(self, step: Step, begun: tuple[int, float], message: str, succeeded: bool = True) -> None:
-        number, began = begun
+    def _record_activity(self, step: Step, start: tuple[int, float], message: str, succeeded: bool = True) -> None:
+        number, began = start
         self.state.played[number] = PlayedActivity("method", step.raw, succeeded, message, began, self._context.now())
 
     async def _run_step(self, step: Step) -> bool:
@@ -380,8 +384,8 @@ class Execution:
             return await self._inject(step)
         return await self._revert_between(step)
 
-    def _report_failure(self, name: str, why: str) -> bool:
-        self.state.broken = f"{name}: {why}"
+    def _report_failure(self, name: str, reason: str) -> bool:
+        self.state.broken = f"{name}: {reason}"
         self._add_mark("failed", self.state.broken)
         return False
 

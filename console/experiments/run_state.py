@@ -87,18 +87,20 @@ class EffectWatch:
         )
 
 
-def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect, ...]:
-    with_problems = {problem.component for problem in find_health_problems(under_fault)}
+def _compare_stores(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[StoreEffect, ...]:
+    with_problems = {problem.component for problem in find_health_problems(cluster_under_fault)}
     effects = []
-    for health in evaluate_components(under_fault, Role.STORE):
-        store = under_fault.stores.get(health.name)
+    for health in evaluate_components(cluster_under_fault, Role.STORE):
+        store = cluster_under_fault.stores.get(health.name)
         pd = store.pd if store is not None else None
         # A store never holds two replicas of one region.
-        has_room = pd is not None and (pd.regions or 0) < (under_fault.regions.total or 0) and not is_leaving(pd)
+        has_room = (
+            pd is not None and (pd.regions or 0) < (cluster_under_fault.regions.total or 0) and not is_leaving(pd)
+        )
         effects.append(
             StoreEffect(
                 store=health.name,
-                before=_measure_use(before.stores.get(health.name)),
+                before=_measure_use(cluster_before.stores.get(health.name)),
                 under_fault=_measure_use(None if health.condition is Condition.LOST else store),  # its figures are old
                 condition=health.condition.value,
                 spare=health.well and has_room and health.name not in with_problems,
@@ -107,11 +109,13 @@ def _compare_stores(before: Cluster, under_fault: Cluster) -> tuple[StoreEffect,
     return tuple(effects)
 
 
-def _count_lost_replicas(before: Cluster, under_fault: Cluster) -> tuple[int, int] | None:
-    lost_stores = {h.name for h in evaluate_components(under_fault, Role.STORE) if h.condition is Condition.LOST}
+def _count_lost_replicas(cluster_before: Cluster, cluster_under_fault: Cluster) -> tuple[int, int] | None:
+    lost_stores = {
+        h.name for h in evaluate_components(cluster_under_fault, Role.STORE) if h.condition is Condition.LOST
+    }
     first, last = (
-        [s.pd.regions or 0 for s in each.stores.values() if s.name in lost_stores and s.pd]
-        for each in (before, under_fault)
+        [s.pd.regions or 0 for s in cluster.stores.values() if s.name in lost_stores and s.pd]
+        for cluster in (cluster_before, cluster_under_fault)
     )
     return (sum(first), sum(last)) if lost_stores and len(last) == len(lost_stores) else None
 
@@ -170,7 +174,7 @@ class RunContext(Protocol):
         Raises RuntimeError, or its subclass Interrupted if a control ended it.
         """
 
-    async def evaluate_hypothesis(self, sample: Sample, when: str) -> HypothesisState | None:
+    async def evaluate_hypothesis(self, sample: Sample, phase: str) -> HypothesisState | None:
         """Evaluate the file's own hypothesis: before, during or after the method; return None if it has none.
 
         Raises RuntimeError, or its subclass Interrupted.

@@ -13,11 +13,11 @@ _BY_OLD_NAME = {"continously": "continuously"}  # the released command still acc
 _FREQUENCY_S = (0.1, 600.0)
 
 
-def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Runtime, list[FieldProblem]]:
+def read_runtime(data: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Runtime, list[FieldProblem]]:
     """Return how a file is to be run, and the errors in its block.
 
     Args:
-        asked: Fields of `Runtime` from the command line, which override the file.
+        overrides: Fields of `Runtime` from the command line, which override the file.
     """
     wrong: list[FieldProblem] = []
     block = _read_mapping(data.get("runtime"), "runtime", wrong)
@@ -37,27 +37,29 @@ def read_runtime(data: Mapping[str, Any], asked: Mapping[str, Any]) -> tuple[Run
     if not isinstance(fast, bool):
         wrong.append((f"{at}/fail_fast", f"{fast!r} is neither true nor false"))
         fast = False
-    given_fields = {k: v for k, v in asked.items() if v is not None}
+    given_fields = {k: v for k, v in overrides.items() if v is not None}
     return Runtime(**{**named_strategies, "frequency_s": float(frequency), "fail_fast": fast, **given_fields}), wrong
 
 
-def _read_mapping(value: Any, path: str, wrong: list[FieldProblem]) -> Mapping[str, Any]:
+def _read_mapping(value: Any, path: str, problems: list[FieldProblem]) -> Mapping[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, Mapping):
-        wrong.append((path, f"expected a mapping, not {value!r}"))
+        problems.append((path, f"expected a mapping, not {value!r}"))
         return {}
     return value
 
 
-def _read_strategy(block: Mapping[str, Any], path: str, allowed: Sequence[str], wrong: list[FieldProblem]) -> str:
+def _read_strategy(
+    block: Mapping[str, Any], path: str, allowed_values: Sequence[str], problems: list[FieldProblem]
+) -> str:
     value = block.get("strategy")
     value = "default" if value is None else _BY_OLD_NAME.get(str(value), value)
-    if value in allowed:
+    if value in allowed_values:
         return str(value)
-    nearest_name = find_nearest(str(value), allowed)
+    nearest_name = find_nearest(str(value), allowed_values)
     hint = f"; did you mean {nearest_name}?" if nearest_name else ""
-    wrong.append((path, f"{value!r} is not one of {', '.join(allowed)}{hint}"))
+    problems.append((path, f"{value!r} is not one of {', '.join(allowed_values)}{hint}"))
     return "default"
 
 

@@ -140,15 +140,15 @@ def _has_variable(value: Any) -> bool:
     return any(_has_variable(v) for v in value) if isinstance(value, (list, tuple)) else False
 
 
-def add_approval(document: ExperimentDocument, by: str) -> ExperimentDocument:
+def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocument:
     """Return the file with the name of the person who approves this run, added to any name in the file."""
     extensions = document.data.get("extensions")
-    if not by or not isinstance(extensions, list):
+    if not approver or not isinstance(extensions, list):
         return document
     allowed_names = list(extensions)
     for index, extension in enumerate(extensions):
         if isinstance(extension, dict) and extension.get("name") == EXTENSION_NAME:
-            approvers = filter(None, (str(extension.get("approved_by") or ""), by))
+            approvers = filter(None, (str(extension.get("approved_by") or ""), approver))
             allowed_names[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
     return replace(document, data={**document.data, "extensions": allowed_names})
 
@@ -161,16 +161,16 @@ def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
 
 
 def check_experiment(
-    document: ExperimentDocument, asked: Mapping[str, Any] | None = None
+    document: ExperimentDocument, overrides: Mapping[str, Any] | None = None
 ) -> Experiment | list[FileProblem]:
     """Return the experiment, or every problem of the file in the order of its lines.
 
     `chaoslib_runner.list_complaints` checks the activities of other providers.
 
     Args:
-        asked: Fields of `Runtime` from the command line.
+        overrides: Fields of `Runtime` from the command line.
     """
-    checker = _Validator(document, asked or {})
+    checker = _Validator(document, overrides or {})
     experiment = checker.check_file()
     if checker.problems or experiment is None:
         return sort_by_line(checker.problems)
@@ -180,13 +180,13 @@ def check_experiment(
 class _Validator:
     """Collects problems; a wrong field does not hide the next one."""
 
-    def __init__(self, document: ExperimentDocument, asked: Mapping[str, Any]) -> None:
+    def __init__(self, document: ExperimentDocument, overrides: Mapping[str, Any]) -> None:
         self.document = document
         self.data = document.data
         self.problems: list[FileProblem] = []
         self.own_path, own_block = self._find_extension()
         self.own_block = _convert_quantities(own_block)
-        self.runtime, wrong = read_runtime(self.data, asked)
+        self.runtime, wrong = read_runtime(self.data, overrides)
         self.substitution = Substitution(self.data, self.runtime.variables)
         for path, message in wrong:
             self.add_problem(path, message)
@@ -214,10 +214,10 @@ class _Validator:
         if not self.own_path:
             self.add_problem("", f"no block named {EXTENSION_NAME}; it holds {', '.join(REQUIRED_FIELDS)}")
             return None
-        for name, what in REQUIRED_FIELDS.items():
+        for name, description in REQUIRED_FIELDS.items():
             value = self.own_block.get(name)
             if value in (None, "", [], {}) or value == FILL_IN:
-                self.add_problem(name, f"missing: {what}")
+                self.add_problem(name, f"missing: {description}")
         self._check_required()
         self._check_known("", self.own_block, KNOWN_FIELDS)
         steps = self._read_steps()
@@ -267,25 +267,27 @@ class _Validator:
             if not text_file.has_file(Path(self.document.source).parent / file):
                 self.add_problem("files", f"entry {n + 1}: {file} does not exist")
 
-    def _check_known(self, at: str, block: Mapping[Any, Any], known: Collection[str]) -> None:
+    def _check_known(self, field_path: str, block: Mapping[Any, Any], known_fields: Collection[str]) -> None:
         """Report unknown fields: they are misspelt, and would have no effect."""
         for name in block:
-            if name not in known:
-                nearest_name = find_nearest(str(name), known)
-                hint = f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(sorted(known))}"
-                self.add_problem(f"{at}{name}", f"no such field; {hint}")
+            if name not in known_fields:
+                nearest_name = find_nearest(str(name), known_fields)
+                hint = (
+                    f"did you mean {nearest_name}?" if nearest_name else f"there are {', '.join(sorted(known_fields))}"
+                )
+                self.add_problem(f"{field_path}{name}", f"no such field; {hint}")
 
-    def _check_choice(self, name: str, allowed: Sequence[str]) -> None:
+    def _check_choice(self, name: str, allowed_values: Sequence[str]) -> None:
         value = self.own_block.get(name)
-        if value is not None and str(value) not in allowed:
-            self.add_problem(name, f"{value!r} is not one of {', '.join(allowed)}")
+        if value is not None and str(value) not in allowed_values:
+            self.add_problem(name, f"{value!r} is not one of {', '.join(allowed_values)}")
 
-    def _check_number(self, name: str, low: float, high: float) -> None:
+    def _check_number(self, name: str, minimum: float, maximum: float) -> None:
         value = self.own_block.get(name)
         if value is None:
             return
-        if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high:
-            self.add_problem(name, f"{value!r} is not a number of seconds from {low:g} to {high:g}")
+        if isinstance(value, bool) or not isinstance(value, (int, float)) or not minimum <= value <= maximum:
+            self.add_problem(name, f"{value!r} is not a number of seconds from {minimum:g} to {maximum:g}")
 
     def _read_texts(self, name: str) -> list[str]:
         value = self.own_block.get(name)
@@ -347,15 +349,17 @@ class _Validator:
 
     def _read_steps(self) -> tuple[Step, ...]:
         method = self.data.get("method")
-        read_steps = [self._read_step(n, raw) for n, raw in enumerate(method if isinstance(method, list) else ())]
+        read_steps = [
+            self._read_step(n, raw_step) for n, raw_step in enumerate(method if isinstance(method, list) else ())
+        ]
         steps, wrong = load_ramp.mark_peaks(read_steps)
         for n, message in wrong.items():
             self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", message)
         return tuple(step for step in steps if step is not None)
 
-    def _read_step(self, n: int, given: Any, part: str = "method") -> Step | None:
+    def _read_step(self, n: int, raw_step: Any, part: str = "method") -> Step | None:
         path = f"{part}/{n}"
-        raw = self._resolve_reference(path, given)
+        raw = self._resolve_reference(path, raw_step)
         provider = raw.get("provider") if isinstance(raw, dict) else None
         if not isinstance(raw, dict) or not isinstance(provider, dict) or not raw.get("name"):
             self.add_problem(path, "an activity has a type, a name and a provider, or it is a ref to one")
@@ -385,26 +389,26 @@ class _Validator:
             return None
         return replace(step, reverts=True, reverted_kind=kind)
 
-    def _resolve_reference(self, path: str, raw: Any) -> Any:
+    def _resolve_reference(self, path: str, raw_step: Any) -> Any:
         """Return the activity that `{ref: NAME}` refers to, in the method or the hypothesis."""
-        if not isinstance(raw, dict) or "ref" not in raw:
-            return raw
+        if not isinstance(raw_step, dict) or "ref" not in raw_step:
+            return raw_step
         hypothesis = self.data.get("steady-state-hypothesis")
         probes = hypothesis.get("probes") if isinstance(hypothesis, dict) else None
         method = self.data.get("method")
         activities = [*(method if isinstance(method, list) else ()), *(probes if isinstance(probes, list) else ())]
-        activity = next((a for a in activities if isinstance(a, dict) and a.get("name") == raw["ref"]), None)
+        activity = next((a for a in activities if isinstance(a, dict) and a.get("name") == raw_step["ref"]), None)
         if activity is None:
-            self.add_problem(path, f"ref {raw['ref']!r}: no activity has this name")
+            self.add_problem(path, f"ref {raw_step['ref']!r}: no activity has this name")
             return {"name": "?", "provider": {}}
-        return {**activity, **{k: v for k, v in raw.items() if k != "ref"}}
+        return {**activity, **{k: v for k, v in raw_step.items() if k != "ref"}}
 
     def _read_rollbacks(self) -> tuple[Step, ...]:
         """Return the rollbacks of other providers; the protocol itself reverts the console's injections."""
         listed_rollbacks = self.data.get("rollbacks")
         steps = [
-            self._read_step(n, raw, "rollbacks")
-            for n, raw in enumerate(listed_rollbacks if isinstance(listed_rollbacks, list) else ())
+            self._read_step(n, raw_step, "rollbacks")
+            for n, raw_step in enumerate(listed_rollbacks if isinstance(listed_rollbacks, list) else ())
         ]
         return tuple(s for s in steps if s is not None and s.raw["provider"].get("module") != ACTIONS_MODULE)
 

@@ -86,17 +86,17 @@ def needs_rates(kind: str) -> bool:
     return kind in (FaultWord.CPU, FaultWord.MEMORY, FaultWord.DISK_SLOW, FaultWord.BANDWIDTH)
 
 
-def _compare_limit(fault: Fault, params: Mapping[str, float], who: str, used: float | None) -> Effect:
+def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, usage: float | None) -> Effect:
     """Compare the fault's only parameter, a limit, with the present use."""
-    if used is None:
+    if usage is None:
         return Effect()
     param = fault.params[0]
-    present = f"{who} {used:,.0f} {param.unit} now"
-    if params[param.name] <= used:
+    present = f"{component} {usage:,.0f} {param.unit} now"
+    if params[param.name] <= usage:
         return Effect(f"{present}, so it will feel the limit")
-    two_digits = float(f"{used * OFFERED_SHARE:.2g}")
+    two_digits = float(f"{usage * OFFERED_SHARE:.2g}")
     offered_value = max(param.low, two_digits // 1)
-    if offered_value > used:
+    if offered_value > usage:
         return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
     return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered_value})
 

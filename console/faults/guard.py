@@ -171,10 +171,10 @@ def _check_parameters(situation: GuardInput) -> str | None:
     return describe_wrong_parameter(situation.fault, situation.params)
 
 
-def describe_wrong_parameter(fault: Fault, given: Mapping[str, float]) -> str | None:
+def describe_wrong_parameter(fault: Fault, given_values: Mapping[str, float]) -> str | None:
     """Return a message about the first parameter that the kind does not have or whose value is not allowed, or None."""
     parameters = {p.name: p for p in fault.params}
-    for name, value in given.items():
+    for name, value in given_values.items():
         if name not in parameters:
             takes = ", ".join(parameters) or "none"
             return f"{fault.kind} has no parameter {name!r} (it takes: {takes})"
@@ -278,13 +278,13 @@ def _check_last_replicas(situation: GuardInput, targets: Sequence[InstanceFacts]
     replicas = situation.placement.most_voters
     majority = replicas // 2 + 1
     holders_by_region = situation.shortage.holders_by_region
-    for region, holding in sorted(holders_by_region.items()):
-        if target_stores & holding and len(holding - target_stores) < majority:
+    for region, holders in sorted(holders_by_region.items()):
+        if target_stores & holders and len(holders - target_stores) < majority:
             other_count = len(holders_by_region) - 1
             detail = f" (and {other_count} more regions are short of replicas)" if other_count else ""
             return (
-                f"region {region} has {len(holding)} of {replicas} replicas up to date, on "
-                f"{', '.join(sorted(holding))}: without {', '.join(sorted(target_stores & holding))} it "
+                f"region {region} has {len(holders)} of {replicas} replicas up to date, on "
+                f"{', '.join(sorted(holders))}: without {', '.join(sorted(target_stores & holders))} it "
                 f"loses its majority{detail}"
             )
     if target_stores and situation.placement.doubt:

@@ -165,8 +165,8 @@ class InjectionPlanner:
     async def _close_removed(self) -> None:
         """Close stuck injections whose instance was removed: they would block every new one."""
         stuck = [i for i in self._control.live if i.state.stuck]
-        for closed in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
-            self._control.registry.put(closed)
+        for closed_injection in await revert_procedure.close_removed(self._lab, self._control.journal, stuck):
+            self._control.registry.put(closed_injection)
 
     async def _wait_for_replicas(
         self, kind: FaultKind[Any, Any], request: InjectionRequest, read_cluster: ClusterReader
@@ -254,7 +254,7 @@ class InjectionPlanner:
         if kind.writes_to_cluster or undo.keys() & SettingsUndo.__optional_keys__:
             undo = {**undo, "cluster_id": await request_cluster_id(self._lab.pd)}
         if situation.far_side:
-            undo = {**undo, FAR_SIDE: [other.service for other in situation.far_side]}
+            undo = {**undo, FAR_SIDE: [other_target.service for other_target in situation.far_side]}
         wall = self._lab.read_wall()
         lifetime_s = _choose_lifetime_s(situation)
         return Injection(

@@ -215,7 +215,7 @@ def list_cut_off(word: str, target: InstanceFacts, spec: InjectionSpec) -> list[
     if spec.far_side:
         return list(spec.far_side)
     roles = _ROLES_BY_CUT.get(word, (target.role,))
-    return [other for other in spec.others if other.role in roles and other.id != target.id]
+    return [other_target for other_target in spec.others if other_target.role in roles and other_target.id != target.id]
 
 
 def build_undo(target: InstanceFacts) -> TargetPlan:

@@ -238,7 +238,7 @@ class Lab(ABC):
     # -- shared questions -------------------------------------------------------------------------------------------
 
     async def request_once(
-        self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
+        self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float = math.inf
     ) -> T:
         """Return the response to a question; callers within `keep_s` of the first share it.
 
@@ -250,7 +250,7 @@ class Lab(ABC):
             or shared_response.task.cancelled()
             or read_loop_time() - shared_response.asked_at > keep_s
         ):
-            shared_response = _SharedResponse(read_loop_time(), asyncio.create_task(ask(), name=question))
+            shared_response = _SharedResponse(read_loop_time(), asyncio.create_task(send_request(), name=question))
             self._answers[question] = shared_response
             shared_response.task.add_done_callback(partial(self._forget_error, question))
         await asyncio.wait({shared_response.task})  # `shield` would log the error of a task whose caller has gone
@@ -283,7 +283,9 @@ class Lab(ABC):
 
     async def close(self) -> None:
         """Cancel pending queries, and wait until they have removed their helper containers."""
-        pending_tasks = [shared.task for shared in self._answers.values() if not shared.task.done()]
+        pending_tasks = [
+            shared_response.task for shared_response in self._answers.values() if not shared_response.task.done()
+        ]
         for task in pending_tasks:
             task.cancel()
         for tasks in (pending_tasks, list(self._cleanups)):

@@ -104,13 +104,13 @@ class LabControl:
 
     def set_listeners(
         self,
-        changed: Callable[[], None],
+        on_change: Callable[[], None],
         elsewhere: ElsewhereListener | None = None,
         audit_failed: Callable[[str], None] | None = None,
     ) -> None:
         """Set the callbacks for every change, for what other processes do to this lab, and for rows that could not be
         written to the audit log."""
-        self.registry.changed = changed
+        self.registry.changed = on_change
         if elsewhere is not None:
             self.registry.elsewhere = elsewhere
         if audit_failed is not None:

@@ -49,9 +49,9 @@ async def read_summaries(lab: Lab) -> list[Summary]:
     return max(summaries.values(), key=lambda found: found[-1].operations, default=[])
 
 
-def limit_to_average(rate: float, latest: Summary) -> float:
+def limit_to_average(rate: float, latest_summary: Summary) -> float:
     """Return a rate, at most the average of the whole run: a client with a target is faster while it catches up."""
-    seconds, count = latest
+    seconds, count = latest_summary
     return min(rate, count / seconds) if seconds > 0 and count else rate
 
 
@@ -76,7 +76,7 @@ def calculate_baseline_rate(summaries: list[Summary]) -> float:
     return average if rate < MAX_STUCK_SHARE * average else min(rate, average)
 
 
-async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool, str]:
+async def set_load(lab: Lab, on: bool, live_injections: Sequence[Injection]) -> tuple[bool, str]:
     """Start or stop the load generator.
 
     Returns whether anything was done, and one line about it. Raises PlatformError.
@@ -87,7 +87,7 @@ async def set_load(lab: Lab, on: bool, live: Sequence[Injection]) -> tuple[bool,
     generator = generators[0]
     if generator.labels.get(ALLOW_LABEL, "").lower() != "true":
         return False, f"{generator.service}: {lab.missing_permission}"
-    if any(generator.id == t.container_id for i in live for t in i.targets):
+    if any(generator.id == t.container_id for i in live_injections for t in i.targets):
         return False, f"{generator.service} has an injection; revert it first"
     if on and not generator.running:
         await lab.find_control(generator.id).start(generator.id)

@@ -35,14 +35,14 @@ SNAPSHOT_POLL_S = 2.0  # a page of metrics costs its store some time
 
 
 async def plan_log_limit(
-    lab: Lab, targets: Sequence[InstanceFacts], entries: float, live: Sequence[Injection]
+    lab: Lab, targets: Sequence[InstanceFacts], entries: float, live_injections: Sequence[Injection]
 ) -> SettingsUndo:
     """Return the present limits and counts for the plan of the revert; nothing for 0 entries. Raises PlatformError."""
     if not entries:
         return {}
     if entries < MIN_ENTRIES or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{LOG_LIMIT} is for a store, and is 0 or at least {MIN_ENTRIES} entries")
-    if other_injection := next((i for i in live if LOG_LIMIT in i.undo), None):
+    if other_injection := next((i for i in live_injections if LOG_LIMIT in i.undo), None):
         raise PlatformError(f"injection {other_injection.id} has shortened the Raft logs already")
     absent = {target.service for target in targets}
     stores = [c for c in await lab.list_reachable() if c.role is Role.STORE and c.running and not c.paused]

@@ -38,7 +38,7 @@ class QueriedLab(Protocol):
     async def list_reachable(self) -> list[InstanceFacts]:
         """Return the instances of all hosts that answer."""
 
-    async def request_once(self, question: str, ask: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
+    async def request_once(self, question: str, send_request: Callable[[], Coroutine[Any, Any, T]], keep_s: float) -> T:
         """Return the response to a question; callers within `keep_s` of the first share it."""
 
 
@@ -141,14 +141,14 @@ class PdQueries:
         if not rules.ok or not groups.decided:
             raise ResponseError(groups.failure if rules.ok else rules.failure)
         names = {row["id"]: row["component"] for row in await self.list_stores()}
-        labels = {names[store]: found for store, found in reduce_labels(stores).items() if store in names}
+        labels = {names[store]: store_labels for store, store_labels in reduce_labels(stores).items() if store in names}
         return parse_placement(rules.body, groups.body if groups.ok else None, labels)
 
     async def read_store_labels(self) -> dict[str, dict[str, str]]:
         """Return PD's labels of each serving store, by component. Empty where no PD member answers."""
         body = await self._request_pd("/stores")
         names = {s["id"]: s["component"] for s in await self.list_stores() if s["state"] == "Up" and not s["engine"]}
-        return {names[i]: found for i, found in reduce_labels(body).items() if i in names}
+        return {names[i]: store_labels for i, store_labels in reduce_labels(body).items() if i in names}
 
     async def read_location_labels(self) -> tuple[str, ...]:
         """Return the labels by which PD keeps replicas apart."""

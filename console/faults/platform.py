@@ -76,13 +76,13 @@ def describe_sweep(swept: Iterable[tuple[Orphan, str]]) -> list[tuple[str, bool]
     """
     messages = []
     unseen = defaultdict[str, list[str]](list)
-    for orphan, failed in swept:
+    for orphan, error in swept:
         if orphan.unchecked_reason:
             unseen[orphan.unchecked_reason].append(orphan.name)
         else:
-            end = f"not removed: {failed}" if failed else "removed"
-            messages.append((f"found {orphan}, which no live injection needs; {end}", bool(failed)))
-    places = ((f"{', '.join(names)}, which could not be checked: {why}") for why, names in unseen.items())
+            end = f"not removed: {error}" if error else "removed"
+            messages.append((f"found {orphan}, which no live injection needs; {end}", bool(error)))
+    places = ((f"{', '.join(names)}, which could not be checked: {reason}") for reason, names in unseen.items())
     return [*messages, *((f"rules or files of this console may be left in {place}", True) for place in places)]
 
 
@@ -113,9 +113,9 @@ class Platform(ABC, Generic[LabT]):
         Raises PlatformError, TlsError.
         """
 
-    async def find_lab(self, wanted: LabSelector) -> LabT:
+    async def find_lab(self, selector: LabSelector) -> LabT:
         """Return the lab for a session. Raises OpenError, NoClusterError, PlatformError, TlsError."""
-        return self.open_lab(wanted.address, wanted.address, wanted.project or "lab", wanted.settings)
+        return self.open_lab(selector.address, selector.address, selector.project or "lab", selector.settings)
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> LabT:
         """Return the lab that the simulator serves at an address. Raises OpenError."""
@@ -132,8 +132,8 @@ class Platform(ABC, Generic[LabT]):
         finally:
             await lab.disconnect()
 
-    async def find_orphans(self, lab: LabT, live: Collection[str], instances: Collection[str]) -> Sweep:
-        """Return everything with this console's mark that belongs to none of the `live` injections.
+    async def find_orphans(self, lab: LabT, live_ids: Collection[str], instances: Collection[str]) -> Sweep:
+        """Return everything with this console's mark that belongs to no injection of `live_ids`.
 
         Raises PlatformError.
 
@@ -142,11 +142,11 @@ class Platform(ABC, Generic[LabT]):
         """
         return []
 
-    async def sweep(self, lab: LabT, live: Collection[str], instances: Collection[str]) -> Sweep:
+    async def sweep(self, lab: LabT, live_ids: Collection[str], instances: Collection[str]) -> Sweep:
         """Remove the orphans. Returns what was found, each with the error if it could not be removed."""
-        return await self.sweep_helpers(lab, live)
+        return await self.sweep_helpers(lab, live_ids)
 
-    async def sweep_helpers(self, lab: LabT, live: Collection[str]) -> Sweep:
+    async def sweep_helpers(self, lab: LabT, live_ids: Collection[str]) -> Sweep:
         """Remove the orphans that one query finds. Raises PlatformError."""
         return []
 

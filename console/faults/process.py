@@ -395,4 +395,6 @@ def build_process_kinds(platform: str, mechanisms: Mapping[FaultWord, str]) -> l
     Args:
         mechanisms: How each is done there, for the preview.
     """
-    return [_CLASS_BY_WORD[word](FAULTS[word].with_mechanism(how), platform) for word, how in mechanisms.items()]
+    return [
+        _CLASS_BY_WORD[word](FAULTS[word].with_mechanism(mechanism), platform) for word, mechanism in mechanisms.items()
+    ]

@@ -20,8 +20,8 @@ MAX_JOURNAL_ROWS = 30
 ElsewhereListener = Callable[[Injection | None, Injection, str], None]
 
 
-def _ignore_change(before: Injection | None, after: Injection, reason: str) -> None:
-    del before, after, reason
+def _ignore_change(old_injection: Injection | None, new_injection: Injection, reason: str) -> None:
+    del old_injection, new_injection, reason
 
 
 class Registry:
@@ -69,9 +69,9 @@ class Registry:
     def put(self, injection: Injection) -> None:
         """Add or replace an injection."""
         self._by_id[injection.id] = injection
-        for old in list(self._by_id.values())[:-MAX_INJECTIONS]:
-            if not old.state.live:
-                del self._by_id[old.id]
+        for old_injection in list(self._by_id.values())[:-MAX_INJECTIONS]:
+            if not old_injection.state.live:
+                del self._by_id[old_injection.id]
         self.changed()
 
     def forget(self, injection_id: str) -> None:

@@ -189,7 +189,7 @@ class _ResultRecorder:
         self.journal = journal
         self._began = read_loop_time()
 
-    async def record(self, event: InjectionEvent, detail: str, verified: tuple[str, ...] = ()) -> Revert:
+    async def record(self, event: InjectionEvent, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         """Write the result to the journal; the injection stays open while a late call may still take effect.
 
         Raises ConcurrentUpdateError.
@@ -209,15 +209,15 @@ class _ResultRecorder:
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
         try:
             await self.journal.end(
-                self.injection, event, stored, verified=verified, lands_boot=self.injection.lands_boot
+                self.injection, event, stored, verified=verified_checks, lands_boot=self.injection.lands_boot
             )
         except ConcurrentUpdateError:
             raise
         except StorageError as error:
             detail += f" (the journal could not be written: {error})"
-        return self.build_result(outcome, detail, verified)
+        return self.build_result(outcome, detail, verified_checks)
 
-    def build_result(self, outcome: Outcome, detail: str, verified: tuple[str, ...] = ()) -> Revert:
+    def build_result(self, outcome: Outcome, detail: str, verified_checks: tuple[str, ...] = ()) -> Revert:
         """Return the result for the caller."""
         injection = self.injection
         return Revert(
@@ -226,7 +226,7 @@ class _ResultRecorder:
             injection.component,
             outcome,
             detail,
-            verified,
+            verified_checks,
             seconds=read_loop_time() - self._began,
             remains=self.remains,
             reason=self._reason,
@@ -391,7 +391,7 @@ async def _read_checks(reading: Awaitable[list[Check]], pace: RevertPace) -> lis
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:
     """Return the worst outcome; COMPLETE for no results."""
     outcomes = {r.outcome for r in results}
-    for worst in (Outcome.FAILED, Outcome.PARTIAL):
-        if worst in outcomes:
-            return worst
+    for outcome in (Outcome.FAILED, Outcome.PARTIAL):
+        if outcome in outcomes:
+            return outcome
     return Outcome.COMPLETE

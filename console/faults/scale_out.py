@@ -186,9 +186,11 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
         limits = f"PD has kept the limit of store {min(strays)}" if strays else "PD has kept no store limit for it"
         checks = [Check(True, _describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
-        for other in stores:
-            if other.address == undo["address"] and other != own_store:
-                checks.append(Check(True, f"store {other.id} at its address stays: nothing shows that it is the same"))
+        for other_store in stores:
+            if other_store.address == undo["address"] and other_store != own_store:
+                checks.append(
+                    Check(True, f"store {other_store.id} at its address stays: nothing shows that it is the same")
+                )
         return checks
 
     def describe_revert(self, undo: JoinUndoT) -> str:
@@ -272,7 +274,9 @@ async def take_out_store(lab: Lab, identity: StoreIdentity, stop: Callable[[], A
         raise RevertUnderWayError(f"store {store.id} is empty, and PD has not made it a tombstone yet")
     await asyncio.sleep(NOTICE_S)
     await stop()
-    if all(other.id == store.id for other in await _list_stores(lab) if other.state == TOMBSTONE_STATE):
+    if all(
+        other_store.id == store.id for other_store in await _list_stores(lab) if other_store.state == TOMBSTONE_STATE
+    ):
         await pd_admin.request_pd(lab, "DELETE", "/stores/remove-tombstone")
 
 

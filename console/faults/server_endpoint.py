@@ -21,7 +21,7 @@ async def open_store_endpoint(lab: Lab, instance: InstanceFacts, address: str) -
 async def open_member_endpoint(lab: Lab, member: str) -> Endpoint:
     """Return the endpoint of a PD member. Raises PlatformError."""
     instances = await lab.request_once("members' endpoints", lab.list_reachable, MEMBERS_CACHE_S)
-    instance = next((each for each in instances if each.service == member and each.running), None)
+    instance = next((instance for instance in instances if instance.service == member and instance.running), None)
     if instance is None:
         raise PlatformError(f"{member} does not run")
     host, port = await lab.open_port(instance, int(PD_PORT.removesuffix("/tcp")))

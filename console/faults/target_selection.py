@@ -141,45 +141,45 @@ def select_sides(
     return near_side, far_side
 
 
-def _select_names(text: str, instances: Instances, fitting: Instances) -> list[InstanceFacts]:
+def _select_names(text: str, instances: Instances, fitting_instances: Instances) -> list[InstanceFacts]:
     """Return the instances with these names; a pattern selects only what the fault can target."""
     selected: dict[str, InstanceFacts] = {}
     for name in filter(None, re.split(r"[,\s]+", text)):
         is_pattern = "*" in name or "?" in name
-        candidates = fitting if is_pattern else instances
+        candidates = fitting_instances if is_pattern else instances
         named_instances = [c for c in candidates if fnmatchcase(c.service, name) or c.name == name]
         if not named_instances:
-            candidate_names = ", ".join(c.service for c in fitting) or "none"
+            candidate_names = ", ".join(c.service for c in fitting_instances) or "none"
             raise SelectorError(f"{name!r} selects nothing; this fault can target {candidate_names}")
         selected |= {c.id: c for c in named_instances}
     return sorted(selected.values(), key=lambda c: natural_sort_key(c.service))
 
 
-def _select_place(kind: str, place: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts]:
+def _select_place(kind: str, place: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts]:
     """Return the instances on a host or in a zone."""
-    place_by_id = {c.id: c.zone if kind == "zone" else c.host for c in fitting}
+    place_by_id = {c.id: c.zone if kind == "zone" else c.host for c in candidates}
     places = sorted({p for p in place_by_id.values() if p})
     if not places:
         raise SelectorError(f"{kind}:{place}: {_REASON_WITHOUT_PLACES[kind]}")
     if place != ANY_PLACE and place not in places:
         raise SelectorError(f"{kind}:{place}: there is no such {kind} (there are: {', '.join(places)})")
     chosen_place = rng.choice(places) if place == ANY_PLACE else place
-    return [c for c in fitting if place_by_id[c.id] == chosen_place]
+    return [c for c in candidates if place_by_id[c.id] == chosen_place]
 
 
-def _choose_at_random(text: str, fitting: Instances, rng: random.Random) -> list[InstanceFacts] | None:
+def _choose_at_random(text: str, candidates: Instances, rng: random.Random) -> list[InstanceFacts] | None:
     """Return the random choice, or None if the selector is not a random one."""
     for pattern, count in _RANDOM_SELECTORS:
         if match := pattern.fullmatch(text):
             if role := match.groupdict().get("role"):
-                fitting = [c for c in fitting if c.role is Role(role)]
+                candidates = [c for c in candidates if c.role is Role(role)]
             elif pattern is not RANDOM_PATTERN:
-                fitting = [c for c in fitting if c.role is Role.STORE] or fitting
-            wanted_count = count(match, len(fitting))
+                candidates = [c for c in candidates if c.role is Role.STORE] or candidates
+            wanted_count = count(match, len(candidates))
             if match.groupdict().get("seed"):
                 rng = random.Random(int(match["seed"]))
             return sorted(
-                rng.sample(fitting, min(wanted_count, len(fitting))), key=lambda c: natural_sort_key(c.service)
+                rng.sample(candidates, min(wanted_count, len(candidates))), key=lambda c: natural_sort_key(c.service)
             )
     return None
 

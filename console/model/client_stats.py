@@ -150,13 +150,13 @@ class ClientStats(Struct, frozen=True):
         return "clients not measured"
 
 
-def build_client_stats(cluster: Cluster, began: float, ended: float | None) -> ClientStats:
-    """Return the statistics from `began` to `ended`, or up to the present if that is None."""
-    load = _build_load_stats(cluster.workload, began, ended, cluster.t)
-    reads = build_read_stats(cluster.reads.rounds, began, ended, cluster.t)
+def build_client_stats(cluster: Cluster, began: float, ended_at: float | None) -> ClientStats:
+    """Return the statistics from `began` to `ended_at`, or up to the present if that is None."""
+    load = _build_load_stats(cluster.workload, began, ended_at, cluster.t)
+    reads = build_read_stats(cluster.reads.rounds, began, ended_at, cluster.t)
     if load is None or load.is_by_client or reads is None:
         return ClientStats(load, reads)
-    end = cluster.t if ended is None else ended
+    end = cluster.t if ended_at is None else ended_at
     stall_s = _estimate_counted_stall(cluster, began, end)
     return ClientStats(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
 
@@ -176,11 +176,11 @@ def measure_present_stall(cluster: Cluster) -> float | None:
     return measure_read_stall(cluster.reads.rounds).present_s if latest.is_stall else 0.0
 
 
-def _build_load_stats(load: Workload, began: float, ended: float | None, now: float) -> LoadStats | None:
+def _build_load_stats(load: Workload, began: float, ended_at: float | None, now: float) -> LoadStats | None:
     before = [i for i in load.intervals if i.t <= began][-BASELINE_INTERVALS:]
-    end = math.inf if ended is None else ended
+    end = math.inf if ended_at is None else ended_at
     since = [i for i in load.intervals if began < i.t - i.seconds / 2 <= end + i.seconds]
-    if not since or (ended is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
+    if not since or (ended_at is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
         return None
     baseline_ops = median(i.ops for i in before) if len(before) >= MIN_BASELINE_INTERVALS else None
     lowest = min(fmean(run) for run in _list_runs([i.ops for i in since]))
@@ -326,16 +326,16 @@ def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> St
     return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0, max(gaps))
 
 
-def build_read_stats(rounds: Sequence[ReadRound], began: float, ended: float | None, now: float) -> ReadStats | None:
-    """Return the statistics of the console's own reads from `began` to `ended`, or else to `now`."""
-    end = now if ended is None else ended
+def build_read_stats(rounds: Sequence[ReadRound], began: float, ended_at: float | None, now: float) -> ReadStats | None:
+    """Return the statistics of the console's own reads from `began` to `ended_at`, or else to `now`."""
+    end = now if ended_at is None else ended_at
     since = [r for r in rounds if began < r.t <= end + r.seconds]
-    if not since or (ended is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
+    if not since or (ended_at is None and now - since[-1].t > RECENT_INTERVALS * since[-1].seconds):
         return None
     before = [r for r in rounds if r.t <= began][-BASELINE_INTERVALS:]
     # A stall has to outlast a round, so it cannot hide where only single rounds are missing.
     times = [began, *(r.t for r in since), end]
-    longest_gap_s = max(later - earlier for earlier, later in pairwise(times))
+    longest_gap_s = max(later_time - earlier_time for earlier_time, later_time in pairwise(times))
     return ReadStats(
         regions=since[-1].regions,
         most_stalled=max((len(r.stalled) for r in since if r.is_stall), default=0),
@@ -370,17 +370,17 @@ def measure_read_stall(rounds: Sequence[ReadRound]) -> Stall:
     return Stall(longest_s, sum(lengths), lengths[-1] if rounds[-1].is_stall else 0.0, min(max(gaps), longest_s))
 
 
-def _measure_rounds(stalled: Sequence[ReadRound]) -> float:
+def _measure_rounds(stalled_rounds: Sequence[ReadRound]) -> float:
     """Return the time from the beginning of the first round's oldest read to the end of the last round."""
-    return stalled[0].waited_s + stalled[-1].t - stalled[0].t
+    return stalled_rounds[0].waited_s + stalled_rounds[-1].t - stalled_rounds[0].t
 
 
 def _measure_first_return(rounds: Iterable[ReadRound]) -> float:
     """Return for how long the longest stretch of a stall kept all the regions that it had hit."""
     stretches = [list(group) for is_stall, group in groupby(rounds, key=lambda result: result.is_stall) if is_stall]
     longest = max(stretches, key=len, default=[])
-    for count, (earlier, later) in enumerate(pairwise(longest), start=1):
-        if len(later.stalled) < len(earlier.stalled):
+    for count, (earlier_round, later_round) in enumerate(pairwise(longest), start=1):
+        if len(later_round.stalled) < len(earlier_round.stalled):
             return measure_read_stall(longest[:count]).longest_s
     return measure_read_stall(longest).longest_s
 

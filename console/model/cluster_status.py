@@ -183,16 +183,18 @@ def _is_running(cluster: Cluster, name: str) -> bool:
     return name in cluster.instances and cluster.instances[name].state == "running"
 
 
-def _choose_status(cause: OpenCause, name: str, shown: ComponentStatus | None) -> ComponentStatus:
+def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | None) -> ComponentStatus:
     if cause.is_over:
         return UNSEEN if cause.is_in_force else RECOVERING
     fault = cause.diagnosis.fault
     if fault == FaultWord.QUORUM_LOSS:  # the further hypotheses name the fault of each component
-        fault = next((each.fault for each in cause.diagnosis.hypotheses if each.component == name), fault)
+        fault = next(
+            (hypothesis.fault for hypothesis in cause.diagnosis.hypotheses if hypothesis.component == name), fault
+        )
     component_status = _STATUS_BY_DIAGNOSIS.get(fault, IMPAIRED)
     is_named = fault not in (FaultWord.UNKNOWN, FaultWord.QUORUM_LOSS)
-    if shown is not None and (not is_named or (shown is DEAD and not component_status.is_lost)):
-        return shown
+    if shown_status is not None and (not is_named or (shown_status is DEAD and not component_status.is_lost)):
+        return shown_status
     return component_status
 
 

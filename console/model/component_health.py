@@ -240,14 +240,14 @@ def list_silent(cluster: Cluster) -> list[str]:
     return [h.name for h in components if h.condition is Condition.LOST and h.why in reasons]
 
 
-def answers_directly(published: Probe, direct: Probe) -> bool:
+def answers_directly(published_probe: Probe, direct: Probe) -> bool:
     """Return whether a process still answers at its own address although its published port is lost.
 
     The published port belongs to the engine and closes with it.
     """
-    if published.down_since is None or direct.last_ok is None or not direct.reach.answered:
+    if published_probe.down_since is None or direct.last_ok is None or not direct.reach.answered:
         return False
-    return direct.last_ok > published.down_since + MAX_ANSWER_TRAVEL_S
+    return direct.last_ok > published_probe.down_since + MAX_ANSWER_TRAVEL_S
 
 
 def _choose_probe(cluster: Cluster, name: str) -> Probe:
@@ -279,9 +279,11 @@ def _list_members_reporting_unhealthy(cluster: Cluster, name: str) -> list[str]:
     A member that is cut off itself calls all others unhealthy.
     """
     views = {
-        other.name: other.health[name]
-        for other in cluster.members.values()
-        if other.name != name and name in other.health and not cluster.get_port_probe(other.name).lost
+        other_member.name: other_member.health[name]
+        for other_member in cluster.members.values()
+        if other_member.name != name
+        and name in other_member.health
+        and not cluster.get_port_probe(other_member.name).lost
     }
     doubting_members = sorted(n for n, healthy in views.items() if not healthy)
     return doubting_members if len(doubting_members) * 2 > len(views) else []

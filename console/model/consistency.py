@@ -155,9 +155,9 @@ class CheckState(Struct, frozen=True):
             mark(operation.client, operation.began, operation.ended, EVIDENCE_CELL)
         return ["".join(lane) for lane in lanes]
 
-    def evaluate_window(self, began: float, ended: float) -> Analysis:
-        """Return the verdict on a fault that lasted from `began` to `ended`: valid only if enough operations met it."""
-        tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended)
+    def evaluate_window(self, began: float, ended_at: float) -> Analysis:
+        """Return the verdict on a fault from `began` to `ended_at`: valid only if enough operations met it."""
+        tested_count = sum(tick.tested for tick in self.ticks if tick.ended > began and tick.began < ended_at)
         if self.analysis.verdict is not Verdict.VALID or tested_count >= MIN_TESTED_OPERATIONS:
             return self.analysis
         reason = f"{pluralize(tested_count, 'operation')} met the fault, and {MIN_TESTED_OPERATIONS} are needed"
@@ -183,9 +183,9 @@ class CheckPreview(Struct, frozen=True):
     cluster_id: str = ""  # of the cluster in which it may write
 
 
-def format_database(run: str) -> str:
+def format_database(run_id: str) -> str:
     """Return the name of a check's database, which needs no quotes."""
-    return DATABASE_PREFIX + re.sub(r"[^0-9A-Za-z]", "_", run)[:40]
+    return DATABASE_PREFIX + re.sub(r"[^0-9A-Za-z]", "_", run_id)[:40]
 
 
 def format_counts(analysis: Analysis) -> str:

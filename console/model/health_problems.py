@@ -46,10 +46,10 @@ def find_health_problems(cluster: Cluster) -> list[HealthProblem]:
     found = {name: _find_store_problems(name, pd.available, pd.capacity, pd.slow_score) for name, pd in stores.items()}
     problems = [t for name in sorted(filter(found.get, found), key=natural_sort_key) for t in found[name]]
     total = cluster.regions.total
-    for check, one, several in _REPLICA_CHECKS:
+    for check, singular, several in _REPLICA_CHECKS:
         is_explained = check == "down-peer" and any(pd.state not in SERVING_STATES for pd in stores.values())
         if (count := cluster.regions.counts.get(check)) and not is_explained:
-            text = f"{count} of {'the' if total is None else total} regions {one if count == 1 else several}"
+            text = f"{count} of {'the' if total is None else total} regions {singular if count == 1 else several}"
             problems.append(HealthProblem(check, "", text))
     if count := cluster.regions.leaderless:
         problems.append(HealthProblem("leaderless", "", f"PD knows no leader of {count} of {total} regions"))
@@ -99,10 +99,10 @@ def _describe_death(instance: Instance) -> str:
 
 @lru_cache(maxsize=4096)
 def _find_store_problems(
-    name: str, free: str | None, size: str | None, slow_score: int | None
+    name: str, free_space: str | None, size: str | None, slow_score: int | None
 ) -> tuple[HealthProblem, ...]:
     problems = []
-    available = parse_size(free)
+    available = parse_size(free_space)
     capacity = parse_size(size)
     if available is not None and capacity and available < (reserve := find_reserve(capacity)):
         space_text = f"{format_size(available)} of its disk left" if available else "no space left on its disk"

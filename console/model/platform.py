@@ -56,7 +56,7 @@ class ClusterOption(Struct, frozen=True):
 GivenOptions = Mapping[str, Any]  # the values of the options that name a cluster; only those that the user gave
 
 
-def _build_no_address(_given: GivenOptions) -> str:
+def _build_no_address(_options: GivenOptions) -> str:
     return ""
 
 

@@ -149,18 +149,18 @@ def _is_harmless_match(match: re.Match[str], name: str, value: str) -> bool:
     return (number and name.lower().endswith(("token", "tokens", "keys"))) or (name == "PASS" and "=" not in match[0])
 
 
-def _find_value(text: str, at: int, *, whole_line: bool) -> tuple[int, int]:
+def _find_value(text: str, position: int, *, whole_line: bool) -> tuple[int, int]:
     """Return start and end of the secret that begins here: the text within its quotes, or up to its possible end."""
-    opener = _OPENING_QUOTE.match(text, at)
+    opener = _OPENING_QUOTE.match(text, position)
     if opener is not None and opener[0]:
         return opener.end(), _find_closing_quote(text, opener.end(), opener[0])
-    if scheme := _AUTH_SCHEME.match(text, at):
-        at = scheme.end()
+    if scheme := _AUTH_SCHEME.match(text, position):
+        position = scheme.end()
     elif whole_line:
-        line = _REST_OF_LINE.match(text, at)
-        return at, line.end() if line else at
-    end = _VALUE_END.search(text, at)
-    return at, end.start() if end else len(text)
+        line = _REST_OF_LINE.match(text, position)
+        return position, line.end() if line else position
+    end = _VALUE_END.search(text, position)
+    return position, end.start() if end else len(text)
 
 
 def _find_closing_quote(text: str, start: int, opener: str) -> int:
@@ -226,11 +226,11 @@ def _redact_key_blocks(text: str) -> str:
     return "".join((*out, text[position:]))
 
 
-def _find_base64_start(text: str, first: int, end: int) -> int:
+def _find_base64_start(text: str, first_index: int, end: int) -> int:
     """Return where the lines of Base64 before `end` begin."""
     at = end
-    while at > first:
-        line = max(first, text.rfind("\n", first, at - 1) + 1)
+    while at > first_index:
+        line = max(first_index, text.rfind("\n", first_index, at - 1) + 1)
         if not _BASE64_LINE.fullmatch(text[line:at].strip()):
             break
         at = line

@@ -152,8 +152,8 @@ def evaluate_regions(cluster: Cluster, lost_stores: Collection[str] | None = Non
     return sorted(notable, key=lambda h: (list(RegionState).index(h.state), h.region.id))
 
 
-def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost: set[int], replicas: int) -> RegionHealth:
-    states = {store: _evaluate_peer(region, store, lost) for store in (*region.voters, *region.learners)}
+def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost_stores: set[int], replicas: int) -> RegionHealth:
+    states = {store: _evaluate_peer(region, store, lost_stores) for store in (*region.voters, *region.learners)}
     live_voters = sum(states[store] is not PeerState.DOWN for store in region.voters)
     problems = (
         (RegionState.NO_MAJORITY, 2 * live_voters <= len(region.voters)),
@@ -169,8 +169,8 @@ def _evaluate_region(region: PdRegion, names: Mapping[int, str], lost: set[int],
     return RegionHealth(region, state, {name: peers[name] for name in sorted(peers, key=natural_sort_key)})
 
 
-def _evaluate_peer(region: PdRegion, store: int, lost: set[int]) -> PeerState:
-    if store in lost or store in region.down:
+def _evaluate_peer(region: PdRegion, store: int, lost_stores: set[int]) -> PeerState:
+    if store in lost_stores or store in region.down:
         return PeerState.DOWN
     if store == region.leader:
         return PeerState.LEADER

@@ -25,13 +25,13 @@ _MIN_LENGTH_BY_PREFIX = {
 }  # fmt: skip
 
 
-def _build_branch(prefix: str, least: int) -> str:
+def _build_branch(prefix: str, min_length: int) -> str:
     body = "[0-9a-f]" if prefix in ("AC", "SK", "key-") else r"[\w.=~+/-]"
-    return f"{re.escape(prefix)}{body}{{{least},}}+"
+    return f"{re.escape(prefix)}{body}{{{min_length},}}+"
 
 
 # Shorter words are not compared with every prefix. The shortest JSON Web Token below has 11 characters.
-_MIN_TOKEN_LENGTH = min(11, *(len(prefix) + least for prefix, least in _MIN_LENGTH_BY_PREFIX.items()))
+_MIN_TOKEN_LENGTH = min(11, *(len(prefix) + min_length for prefix, min_length in _MIN_LENGTH_BY_PREFIX.items()))
 # A token begins where a word begins and is matched whole, so every character is read a limited number of times.
 TOKEN_PATTERN = re.compile(
     rf"(?<![A-Za-z0-9])(?=[\w.=~+/:-]{{{_MIN_TOKEN_LENGTH}}})(?:"

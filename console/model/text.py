@@ -25,13 +25,13 @@ _REDACTION_MARGIN = 1000  # characters read beyond the limit, because a secret t
 _SPACES_TO_BLANKS = str.maketrans(_LINE_SPACES, "   ")
 
 
-def strip_unprintable(text: str, kept: str = _LINE_SPACES) -> str:
+def strip_unprintable(text: str, kept_characters: str = _LINE_SPACES) -> str:
     """Return the text without escape sequences and without control, bidi, private-use and surrogate characters, except
-    those in `kept`: every terminal and file accepts the result."""
+    those in `kept_characters`: every terminal and file accepts the result."""
     if text.isprintable():
         return text
     text = _ESCAPE_SEQUENCES.sub("", text)
-    return "".join(ch for ch in text if ch in kept or unicodedata.category(ch) not in _INVISIBLE_CATEGORIES)
+    return "".join(ch for ch in text if ch in kept_characters or unicodedata.category(ch) not in _INVISIBLE_CATEGORIES)
 
 
 def clean_line(text: object, limit: int = 2000) -> str:
@@ -192,14 +192,14 @@ def join_words(words: Sequence[str]) -> str:
 MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion
 
 
-def describe_not_found(what: str, word: str, choices: Collection[str]) -> str:
+def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
     """Return one line: the word is unknown, the most similar choice, and all choices unless there are too many."""
     nearest_name = find_nearest(word, choices)
     hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
     choices_text = (
         "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
     )
-    return f"there is no {what} {clean_line(word, 80)!r}{hint}{choices_text}"
+    return f"there is no {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
 
 
 def redact_secrets(text: str) -> str:

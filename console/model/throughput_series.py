@@ -71,11 +71,11 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
 MarkedInterval = tuple[Interval, bool]  # with whether it lies in an incident
 
 
-def _split_into_runs(marked: Sequence[MarkedInterval]) -> list[list[MarkedInterval]]:
+def _split_into_runs(marked_intervals: Sequence[MarkedInterval]) -> list[list[MarkedInterval]]:
     """Split the intervals where the load was off: the next one may have another rate."""
     runs = list[list[MarkedInterval]]()
     counted_until = -math.inf
-    for interval, is_in_incident in marked:
+    for interval, is_in_incident in marked_intervals:
         has_paused = interval.t - counted_until > RECENT_INTERVALS * interval.seconds
         if not runs or (has_paused and not is_in_incident):
             runs.append([])
@@ -95,7 +95,7 @@ def _find_losses(run: Sequence[MarkedInterval], baseline_ops: float) -> list[Los
         return interval.ops <= share * baseline_ops or interval.t in times_in_outage
 
     losses = list[Loss]()
-    for places in (list(group) for low, group in groupby(range(len(run)), is_low) if low):
+    for places in (list(group) for is_loss, group in groupby(range(len(run)), is_low) if is_loss):
         first = intervals[places[0]]
         # The interval after the loss tells whether the client has resumed.
         stall = measure_load_stall(intervals[places[0] : places[-1] + 2], baseline_ops)
@@ -110,7 +110,9 @@ def _is_counting(cluster: Cluster) -> bool:
 
 def _build_read_series(rounds: Sequence[ReadRound]) -> ThroughputSeries:
     outages = find_read_outages(rounds)
-    losses = tuple(Loss(each[0].t - each[0].waited_s, each[-1].t, measure_read_stall(each)) for each in outages)
+    losses = tuple(
+        Loss(outage[0].t - outage[0].waited_s, outage[-1].t, measure_read_stall(outage)) for outage in outages
+    )
     intervals = [_convert_round(result) for result in rounds]
     return ThroughputSeries(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
 

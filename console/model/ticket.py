@@ -107,17 +107,17 @@ class Ticket(Struct, frozen=True):
         )
 
 
-def format_end(lasted_s: float, lost: float | None, stalled_s: float = 0.0) -> str:
+def format_end(lasted_s: float, lost_operations: float | None, stalled_s: float = 0.0) -> str:
     """Return the history entry for the end of an incident.
 
     Args:
         lasted_s: The duration of the incident.
-        lost: The operations that a client missed, by its own count.
+        lost_operations: The operations that a client missed, by its own count.
         stalled_s: For how long the console's own reads stalled.
     """
     entry = f"recovered after {lasted_s:.1f} s"
-    if lost:
-        return f"{entry}, {lost:.0f} operations lost"
+    if lost_operations:
+        return f"{entry}, {lost_operations:.0f} operations lost"
     return f"{entry}, the console's own reads stalled for {stalled_s:.0f} s" if stalled_s else entry
 
 

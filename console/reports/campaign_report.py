@@ -280,13 +280,19 @@ _TIME_READERS: tuple[tuple[str, Callable[[StoredRun], float | None]], ...] = (
 )
 
 
-def _compare_times(before: Sequence[float], latest: Sequence[float]) -> list[str]:
-    present = _format_seconds(statistics.median(latest)) if latest else "-"
-    if not before:
-        return ["0", "-", "-", "-", present, "first of its kind" if latest else "not measured"]
-    middle = statistics.median(before)
-    row = [str(len(before)), _format_seconds(before[0]), _format_seconds(before[-1]), _format_seconds(middle), present]
-    return [*row, describe_trend(middle, statistics.median(latest)) if latest else "not measured"]
+def _compare_times(earlier_times: Sequence[float], latest_times: Sequence[float]) -> list[str]:
+    present = _format_seconds(statistics.median(latest_times)) if latest_times else "-"
+    if not earlier_times:
+        return ["0", "-", "-", "-", present, "first of its kind" if latest_times else "not measured"]
+    middle = statistics.median(earlier_times)
+    row = [
+        str(len(earlier_times)),
+        _format_seconds(earlier_times[0]),
+        _format_seconds(earlier_times[-1]),
+        _format_seconds(middle),
+        present,
+    ]
+    return [*row, describe_trend(middle, statistics.median(latest_times)) if latest_times else "not measured"]
 
 
 def describe_trend(before: float, now: float) -> str:

@@ -139,9 +139,9 @@ def build_incident_report(
     )
 
 
-def _list_injector_acts(record: FlightRecord, began: float, over: float | None) -> Iterator[tuple[float, str]]:
+def _list_injector_acts(record: FlightRecord, began: float, ended_at: float | None) -> Iterator[tuple[float, str]]:
     for injection in list_injections(record.observations):
-        if began - SAME_INCIDENT_S <= injection.began <= (over or record.duration):
+        if began - SAME_INCIDENT_S <= injection.began <= (ended_at or record.duration):
             description = (
                 f"{injection.fault or injection.command or 'something'} on {injection.target or 'the cluster'}"
             )
@@ -150,10 +150,14 @@ def _list_injector_acts(record: FlightRecord, began: float, over: float | None) 
                 yield injection.ended - began, f"{description}: reverted"
 
 
-def _find_candidates(diagnosed: Iterable[DiagnosedIncident], components: Sequence[str]) -> list[DiagnosedIncident]:
+def _find_candidates(
+    diagnosed_incidents: Iterable[DiagnosedIncident], components: Sequence[str]
+) -> list[DiagnosedIncident]:
     anywhere = WHOLE_CLUSTER in components
     return [
-        j for j in diagnosed if not j.incident.flicker and (anywhere or set(j.incident.components) & set(components))
+        j
+        for j in diagnosed_incidents
+        if not j.incident.flicker and (anywhere or set(j.incident.components) & set(components))
     ]
 
 
@@ -176,7 +180,7 @@ def list_client_intervals(record: FlightRecord) -> list[Interval]:
     return intervals
 
 
-def measure_impact(intervals: Sequence[Interval], began: float, over: float | None) -> ClientImpact | None:
+def measure_impact(intervals: Sequence[Interval], began: float, ended_at: float | None) -> ClientImpact | None:
     """Measure the effect from the client's own intervals (seconds on one clock); None if there are too few before the
     incident to know the usual rate.
 
@@ -200,13 +204,13 @@ def measure_impact(intervals: Sequence[Interval], began: float, over: float | No
         last = i.t
         seconds = min(i.seconds, i.t - began)
         is_recovered = i.ops >= RECOVERED_SHARE * baseline
-        if is_recovered and over is not None and i.t >= over:
+        if is_recovered and ended_at is not None and i.t >= ended_at:
             break
         if not is_recovered:
             lost_ops = lost_ops + (baseline - i.ops) * seconds
             reduced_s = reduced_s + seconds
             lowest = min(lowest, i.ops)
         errors += i.errors
-        if over is not None and i.t > over + MAX_RECOVERY_S:
+        if ended_at is not None and i.t > ended_at + MAX_RECOVERY_S:
             break
     return ClientImpact(baseline, lost_ops, lowest, reduced_s, errors)

@@ -106,18 +106,18 @@ def calculate_kpis(
     until: float,
     runs: Sequence[StoredRun],
     histories: Sequence[History],
-    watched: Sequence[WatchedTime],
+    watched_times: Sequence[WatchedTime],
     faults: Sequence[FaultTime] = (),
 ) -> list[Kpi]:
     """Return all key figures of a period, given in Unix seconds."""
     in_window = [o for o in list_outages(histories, until, faults) if o.began < until and o.ended > since]
     rows = [
-        _calculate_uptime(c, [o for o in in_window if c in o.component.split(",")], watched, (since, until))
-        for c in _list_components(watched)
+        _calculate_uptime(c, [o for o in in_window if c in o.component.split(",")], watched_times, (since, until))
+        for c in _list_components(watched_times)
     ]
     unresolved_tickets = [t for t, _ in histories if t.severity == "critical" and t.state is not TicketState.RESOLVED]
     critical = [t for t in unresolved_tickets if not _is_injected(t, faults)]
-    hours = sum_watched_seconds(watched, since, until) / 3600
+    hours = sum_watched_seconds(watched_times, since, until) / 3600
     begun = sum(since <= o.began for o in in_window)
     confirmations = [r.status == "HYPOTHESIS_CONFIRMED" for r in runs if r.status.startswith("HYPOTHESIS_")]
     return [
@@ -126,7 +126,7 @@ def calculate_kpis(
         *_build_percentile_kpis("recovery", [r.recovery_s for r in runs], TARGET_RECOVERY_S),
         build_kpi(
             "open critical tickets",
-            float(len(critical)) if histories or watched else None,
+            float(len(critical)) if histories or watched_times else None,
             "",
             0.0,
             pluralize(len(histories), "ticket"),
@@ -151,37 +151,40 @@ def calculate_kpis(
     ]
 
 
-def _is_conclusive(hours: float, begun: int) -> bool:
+def _is_conclusive(hours: float, begun_count: int) -> bool:
     """Return whether the watched time allows a statement: an hour without incidents says nothing about a day."""
-    return hours > 0 and (begun > 0 or hours >= TARGET_INTERVAL_H)
+    return hours > 0 and (begun_count > 0 or hours >= TARGET_INTERVAL_H)
 
 
-def _list_components(watched: Sequence[WatchedTime]) -> list[str]:
-    return sorted({c for w in watched for c in w.components}, key=natural_sort_key)
+def _list_components(watched_times: Sequence[WatchedTime]) -> list[str]:
+    return sorted({c for w in watched_times for c in w.components}, key=natural_sort_key)
 
 
 def _calculate_uptime(
-    component: str, down: Sequence[UnplannedOutage], watched: Sequence[WatchedTime], window: tuple[float, float]
+    component: str,
+    outages: Sequence[UnplannedOutage],
+    watched_periods: Sequence[WatchedTime],
+    window: tuple[float, float],
 ) -> Kpi:
     """Return the uptime of a component, as a share of the time in which it was watched."""
-    watched_times = (w for w in watched if component in w.components)
+    watched_times = (w for w in watched_periods if component in w.components)
     spans = _merge_spans((max(window[0], w.began_wall), min(window[1], w.until_wall)) for w in watched_times)
-    down_spans = _merge_spans((o.began, o.ended) for o in down if o.symptom in DOWN_SYMPTOMS)
+    down_spans = _merge_spans((o.began, o.ended) for o in outages if o.symptom in DOWN_SYMPTOMS)
     total = _sum_spans(spans)
     lost_s = sum(max(0.0, min(b, d) - max(a, c)) for a, b in spans for c, d in down_spans)
     value = 100 * (1 - lost_s / total) if total >= MIN_WATCHED_S else None
     return build_kpi(f"uptime {component}", value, "%", TARGET_UPTIME, f"{total / 3600:.1f} h", at_least=True)
 
 
-def _build_percentile_kpis(name: str, values: Iterable[float | None], most: float) -> list[Kpi]:
+def _build_percentile_kpis(name: str, values: Iterable[float | None], limit: float) -> list[Kpi]:
     measured_values = sorted(v for v in values if v is not None)
     n = pluralize(len(measured_values), "run")
-    return [build_kpi(f"{name} p{p}", find_percentile(measured_values, p), "s", most, n) for p in (50, 95)]
+    return [build_kpi(f"{name} p{p}", find_percentile(measured_values, p), "s", limit, n) for p in (50, 95)]
 
 
-def find_percentile(ordered: Sequence[float], p: int) -> float | None:
+def find_percentile(sorted_values: Sequence[float], p: int) -> float | None:
     """Return the percentile by nearest rank, which is always a measured value."""
-    return ordered[math.ceil(len(ordered) * p / 100) - 1] if ordered else None
+    return sorted_values[math.ceil(len(sorted_values) * p / 100) - 1] if sorted_values else None
 
 
 def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, *, at_least: bool = False) -> Kpi:
@@ -200,9 +203,9 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
     return Kpi(name, value, unit, f"{'≥' if at_least else '≤'} {target:g} {unit}".rstrip(), result, n)
 
 
-def sum_watched_seconds(watched: Iterable[WatchedTime], since: float, until: float) -> float:
+def sum_watched_seconds(watched_times: Iterable[WatchedTime], since: float, until: float) -> float:
     """Return for how long any console watched within a period."""
-    return _sum_spans(_merge_spans((max(since, w.began_wall), min(until, w.until_wall)) for w in watched))
+    return _sum_spans(_merge_spans((max(since, w.began_wall), min(until, w.until_wall)) for w in watched_times))
 
 
 def _merge_spans(spans: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:

@@ -72,7 +72,11 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
         first_tries.setdefault(attempt.who, attempt.at_wall - attempt.seconds)
         if attempt.passed:
             first_passes.setdefault(attempt.who, attempt.at_wall)
-    minutes = [(at - first_tries[who]) / 60 for who, at in first_passes.items() if since <= at < until]
+    minutes = [
+        (passed_at - first_tries[person]) / 60
+        for person, passed_at in first_passes.items()
+        if since <= passed_at < until
+    ]
     learning, result = (median(minutes), KpiResult.COUNT) if minutes else (None, KpiResult.NO_DATA)
     repeats = [a.passed for a in list_repeats(attempts) if since <= a.at_wall < until]
     retention, retention_result = (100 * fmean(repeats), KpiResult.COUNT) if repeats else (None, KpiResult.NO_DATA)

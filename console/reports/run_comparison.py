@@ -142,17 +142,19 @@ def _describe_versions(run: StoredRun) -> str:
 
 
 def _compare_texts(
-    first: Series, second: Series, name: str, read: Callable[[StoredRun], str], *, is_headline: bool = True
+    first: Series, second: Series, name: str, read_text: Callable[[StoredRun], str], *, is_headline: bool = True
 ) -> ComparisonRow:
-    one, two = (clean_line("; ".join(dict.fromkeys(map(read, side))), 200) or "—" for side in (first, second))
+    one, two = (clean_line("; ".join(dict.fromkeys(map(read_text, side))), 200) or "—" for side in (first, second))
     return ComparisonRow(name, one, two, "" if one == two else "differs", is_detail=not is_headline)
 
 
-def _compare_outcomes(name: str, sides: Sequence[Series], read: Callable[[StoredRun], str], good: str) -> ComparisonRow:
+def _compare_outcomes(
+    name: str, sides: Sequence[Series], read_text: Callable[[StoredRun], str], good_outcome: str
+) -> ComparisonRow:
     """Compare words. One side is better if it always has the good one, and the other has not."""
-    one, two = (Counter(map(read, side)) for side in sides)
-    is_first_good = one.keys() == {good}
-    is_second_good = two.keys() == {good}
+    one, two = (Counter(map(read_text, side)) for side in sides)
+    is_first_good = one.keys() == {good_outcome}
+    is_second_good = two.keys() == {good_outcome}
     better = None if is_first_good == is_second_good else is_second_good
     difference = "" if one.keys() == two.keys() else "differs"
     return ComparisonRow(name, _format_counts(one), _format_counts(two), difference, better)

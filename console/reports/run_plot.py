@@ -110,17 +110,19 @@ def _draw_axes(end: float, top: float) -> Iterator[Element]:
 def _draw_marks(marks: Sequence[tuple[float, str]]) -> Iterator[Element]:
     """Draw a line for each mark, and name the first of each kind; the names alternate between two rows."""
     labels: list[str] = []
-    for share, what in marks:
+    for share, label in marks:
         x = f"{share:.2f}%"
-        colour = _MARK_COLOURS[what]
+        colour = _MARK_COLOURS[label]
         y = 14 + 16 * (len(labels) % 2)
-        yield tag("line", x1=x, x2=x, y1=TOP if what in labels else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3)
-        if what not in labels:
-            labels.append(what)
+        yield tag(
+            "line", x1=x, x2=x, y1=TOP if label in labels else y + 4, y2=BOTTOM, stroke=colour, stroke_dasharray=3
+        )
+        if label not in labels:
+            labels.append(label)
             if share > 85:
                 anchor = "end"
             elif share > 10:
                 anchor = "middle"
             else:
                 anchor = "start"
-            yield tag("text", what, x=x, y=y, fill=colour, text_anchor=anchor)
+            yield tag("text", label, x=x, y=y, fill=colour, text_anchor=anchor)

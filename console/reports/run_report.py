@@ -346,7 +346,7 @@ def _build_blast_radius(run: Run) -> list[str]:
     ]
 
 
-def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
+def _describe_radius(run: Run, unintended_components: Sequence[str]) -> str:
     """Return whether the affected components stayed within the intended ones."""
     scope_text = (
         f"intended {_escape_text(', '.join(run.intended))}; affected "
@@ -355,8 +355,8 @@ def _describe_radius(run: Run, unintended: Sequence[str]) -> str:
     is_in_turn = any(step.reverts for step in run.experiment.method)
     if len(run.intended) > run.experiment.max_targets and not is_in_turn:
         return f"{scope_text}: more targets ({len(run.intended)}) than were allowed ({run.experiment.max_targets})"
-    if unintended:
-        return f"{scope_text}: beyond the intended radius by {len(unintended)} component(s)"
+    if unintended_components:
+        return f"{scope_text}: beyond the intended radius by {len(unintended_components)} component(s)"
     return f"{scope_text}: within the intended radius"
 
 

@@ -75,8 +75,8 @@ def _list_open_tickets(week: PeriodFigures) -> list[str]:
 
 def _build_trend(week: PeriodFigures, context: WeekContext) -> list[str]:
     rows = format_table_head("week from", "watched", "runs", "confirmed", "incidents")
-    for back in range(TREND_WEEKS):
-        since = week.since - back * WEEK_S
+    for weeks_ago in range(TREND_WEEKS):
+        since = week.since - weeks_ago * WEEK_S
         until = min(week.until, since + WEEK_S)
         confirmations = [r.status == Status.CONFIRMED.value for r in context.runs if since <= r.began_wall < until]
         watched_s = sum_watched_seconds(context.watched, since, until)
@@ -118,12 +118,12 @@ def build_subject(figures: PeriodFigures) -> str:
 
 
 def build_text(
-    figures: PeriodFigures, earlier: Sequence[UnplannedOutage] | None = None, context: WeekContext | None = None
+    figures: PeriodFigures, earlier_outages: Sequence[UnplannedOutage] | None = None, context: WeekContext | None = None
 ) -> str:
     """Return the summary (Markdown).
 
     Args:
-        earlier: The outages of the period before, to compare with.
+        earlier_outages: The outages of the period before, to compare with.
     """
     targets = format_kpi_table([k for k in figures.kpis if k.value is not None]) if figures.kpis else ""
     unmeasured_names = [k.name for k in figures.kpis if k.value is None]
@@ -133,7 +133,7 @@ def build_text(
         figures.since,
         figures.until - 1,
         figures.outages,
-        earlier,
+        earlier_outages,
         figures.demos,
         watched_s=figures.watched_s,
         missed_targets=figures.missed_targets,

@@ -145,23 +145,21 @@ class VirtualClient:
         self._members: dict[str, PdPort] = {}
         self._stores: dict[str, StatusPort] = {}
 
-    def request_member(
-        self, member: PdMember, requested: WireRequest, deadline_s: float, on_end: OutcomeHandler
-    ) -> None:
+    def request_member(self, member: PdMember, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a PD member."""
         port = self._members.setdefault(member.name, PdPort(self.world, self.clock, member))
 
         async def answer() -> WireResponse:
-            return await port.answer_request(requested, _FAKE_REQUEST)
+            return await port.answer_request(request, _FAKE_REQUEST)
 
         self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
 
-    def request_store(self, node: StoreNode, requested: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
+    def request_store(self, node: StoreNode, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's status port."""
         port = self._stores.setdefault(node.name, StatusPort(self.world, self.clock, node))
 
         async def answer() -> WireResponse:
-            return port.answer_request(requested)
+            return port.answer_request(request)
 
         self._request_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 

@@ -120,9 +120,9 @@ class AuditTrail:
     sees it.
     """
 
-    def __init__(self, db: Database, who: str) -> None:
+    def __init__(self, db: Database, actor: str) -> None:
         self._db = db
-        self._actor = who
+        self._actor = actor
         self.failed: Callable[[str], None] = lambda why: LOG.error("the audit log could not be written: %s", why)
 
     async def append(self, action: str, data: Mapping[str, Any]) -> bool:

@@ -126,8 +126,8 @@ class Anchors:
         """Return whether this folder ever had a key."""
         return any((self._home / name).exists() for name in (KEY_FILE, HEAD_FILE, ANCHORS_FILE))
 
-    def advance_head(self, key: AuditKey, row: Anchor, previous: str) -> None:
-        """Make a new row the newest anchor; `previous` is the hash of the row before it. Raises OSError, AnchorError.
+    def advance_head(self, key: AuditKey, row: Anchor, previous_hash: str) -> None:
+        """Make a new row the newest anchor, after the row with `previous_hash`. Raises OSError, AnchorError.
 
         If the row does not follow the present anchor, the anchor stays: new rows must not hide an earlier loss.
         """
@@ -138,7 +138,7 @@ class Anchors:
                     return  # the anchor file was removed
             elif old.count >= row.count:
                 return  # another process has written a later row
-            elif (old.count, old.hash) != (row.count - 1, previous):
+            elif (old.count, old.hash) != (row.count - 1, previous_hash):
                 return
             line = _seal_anchor(key, row)
             draft = self._home / f"{HEAD_FILE}.new"
@@ -170,9 +170,11 @@ class Anchors:
                 path.replace(path.with_name(f"{path.name}.accepted-{int(time.time())}"))
 
 
-def is_same_log(old: Anchor, hashes: list[str]) -> bool:
+def is_same_log(old_anchor: Anchor, hashes: list[str]) -> bool:
     """Return whether a log with these hashes is the anchored one, or a continuation of it."""
-    return old.count <= len(hashes) and (old.count == 0 or hashes[old.count - 1] == old.hash)
+    return old_anchor.count <= len(hashes) and (
+        old_anchor.count == 0 or hashes[old_anchor.count - 1] == old_anchor.hash
+    )
 
 
 def _seal_anchor(key: AuditKey, anchor: Anchor) -> str:
@@ -187,9 +189,9 @@ def _parse_anchor(key: AuditKey, line: str) -> Anchor | None:
     return Anchor(**json.loads(text))
 
 
-def _write_private(path: Path, text: str, more: int = os.O_TRUNC) -> None:
+def _write_private(path: Path, text: str, extra_flags: int = os.O_TRUNC) -> None:
     """Write a file that only its owner can read, and flush it to the disk."""
-    with open(os.open(refuse_link(path), os.O_WRONLY | os.O_CREAT | more, 0o600), "a", encoding="utf-8") as sink:
+    with open(os.open(refuse_link(path), os.O_WRONLY | os.O_CREAT | extra_flags, 0o600), "a", encoding="utf-8") as sink:
         sink.write(text)
         sink.flush()
         os.fsync(sink.fileno())

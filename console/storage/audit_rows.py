@@ -40,14 +40,14 @@ async def list_counts(db: Database, since: float, until: float) -> list[AuditCou
         " GROUP BY CAST(at_wall / 60 AS INTEGER), 2",
         (FORGED_ACTION, since, until),
     )
-    counts = [AuditCount(at, name, int(number)) for at, name, number in rows]
+    counts = [AuditCount(wall_time, name, int(number)) for wall_time, name, number in rows]
     for name in (CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED):
         rows = await db.fetch_rows(
             f"SELECT max(at_wall), CAST(json_extract(data, ?) AS INTEGER) {_PERIOD} AND action = 'notarised'"
             " GROUP BY json_extract(data, '$.path')",
             (f"$.{name}", since, until),
         )
-        counts += [AuditCount(at, name, number) for at, number in rows if number]
+        counts += [AuditCount(wall_time, name, number) for wall_time, number in rows if number]
     return counts
 
 
@@ -66,7 +66,7 @@ async def list_login_hours(db: Database, since: float, until: float) -> list[Log
         " WHERE at_wall >= ? AND at_wall < ? AND json_valid(data) ORDER BY 1, 2",
         (HOUR_S, HOUR_S, since, until),
     )
-    return [LoginHour(float(at), str(login)) for at, login in rows if login]
+    return [LoginHour(float(wall_time), str(login)) for wall_time, login in rows if login]
 
 
 class JobResult(Struct, frozen=True):

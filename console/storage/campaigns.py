@@ -66,7 +66,7 @@ class StoredItem(Struct, frozen=True):
         return format_item_name(self.name, self.axes)
 
 
-async def add_campaign(db: Database, campaign: StoredCampaign, planned: Campaign) -> None:
+async def add_campaign(db: Database, campaign: StoredCampaign, planned_campaign: Campaign) -> None:
     """Add a campaign and all its planned runs. Raises StorageError."""
     c = campaign
 
@@ -88,7 +88,7 @@ async def add_campaign(db: Database, campaign: StoredCampaign, planned: Campaign
                 c.state.value,
             ),
         )
-        for seq, item in enumerate(planned.items):
+        for seq, item in enumerate(planned_campaign.items):
             values = (c.id, seq, 0, item.name, json.dumps(dict(item.axes)), item.experiment.source)
             raw = json.dumps(redact_known_secrets_in(item.experiment.raw), default=str)
             _add_item(connection, (*values, raw, ItemState.PLANNED.value))
@@ -104,20 +104,20 @@ def _add_item(connection: Connection, values: tuple[Any, ...]) -> None:
     )
 
 
-async def start_item(db: Database, campaign: str, item: StoredItem, run: str) -> None:
+async def start_item(db: Database, campaign: str, item: StoredItem, run_id: str) -> None:
     """Mark an item as running, with its run's id, before the run does anything. Raises StorageError."""
     await db.execute(
         "UPDATE campaign_items SET state = ?, run = ?, began_wall = ? WHERE campaign = ? AND seq = ? AND attempt = ?",
-        (ItemState.RUNNING.value, run, time.time(), campaign, item.seq, item.attempt),
+        (ItemState.RUNNING.value, run_id, time.time(), campaign, item.seq, item.attempt),
     )
 
 
-async def note_spent(db: Database, campaign: str, item: StoredItem, spent: CampaignSpending) -> None:
+async def note_spent(db: Database, campaign: str, item: StoredItem, spending: CampaignSpending) -> None:
     """Record what a run has cost so far: after a SIGKILL this is all that is known of it."""
     await db.execute(
         "UPDATE campaign_items SET spent_s = ?, target_s = ?, bad_s = ?, blind_s = ?"
         " WHERE campaign = ? AND seq = ? AND attempt = ?",
-        (spent.time_s, spent.target_s, spent.bad_s, spent.blind_s, campaign, item.seq, item.attempt),
+        (spending.time_s, spending.target_s, spending.bad_s, spending.blind_s, campaign, item.seq, item.attempt),
     )
 
 
@@ -179,15 +179,15 @@ async def list_items(db: Database, campaign: str) -> list[StoredItem]:
 # -- one process at a time --------------------------------------------------------------------------------------------
 
 
-async def claim_campaign(db: Database, campaign: str, who: str) -> str:
+async def claim_campaign(db: Database, campaign: str, holder: str) -> str:
     """Take or renew the campaign's lease. Returns an empty string, or the process that holds it."""
-    other_holder = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, who, LEASE_S)
+    other_holder = await acquire_lease(db, _build_lease_room(campaign), LEASE_NAME, holder, LEASE_S)
     return "" if other_holder is None else f"process {other_holder.pid}"
 
 
-async def release_campaign(db: Database, campaign: str, who: str) -> None:
+async def release_campaign(db: Database, campaign: str, holder: str) -> None:
     """Release the campaign's lease."""
-    await release_lease(db, _build_lease_room(campaign), LEASE_NAME, who)
+    await release_lease(db, _build_lease_room(campaign), LEASE_NAME, holder)
 
 
 def _build_lease_room(campaign: str) -> str:

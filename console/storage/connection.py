@@ -69,12 +69,12 @@ def open_copy(path: Path) -> sqlite3.Connection:
     return _prepare_connection(_open_connection(":memory:"), path)
 
 
-def open_salvaged(target: Path | str, image: bytearray, kept_as: str, why: str) -> sqlite3.Connection:
+def open_salvaged(target: Path | str, image: bytearray, kept_as: str, reason: str) -> sqlite3.Connection:
     """Return a new database with the readable rows of a damaged one, and a note of the damage. Raises sqlite3.Error."""
     salvaged = salvage_rows(image)
     new_connection = _prepare_connection(_open_connection(target), Path(target), log=False)
     insert_rows(new_connection, salvaged)
-    new_connection.execute("INSERT INTO damages VALUES (?, ?, ?, '')", (time.time(), kept_as, f"{why}; {salvaged}"))
+    new_connection.execute("INSERT INTO damages VALUES (?, ?, ?, '')", (time.time(), kept_as, f"{reason}; {salvaged}"))
     return new_connection
 
 

@@ -47,7 +47,7 @@ def find_unfinished(path: Path) -> Path | None:
     return next(iter(sorted(path.parent.glob(f"{path.name}{_REBUILT_MARK}*"))), None)
 
 
-def rebuild_database(path: Path, why: str) -> None:
+def rebuild_database(path: Path, reason: str) -> None:
     """Replace the damaged database; no other process may have it open.
 
     Raises OSError, sqlite3.Error, and then the old file is untouched.
@@ -57,7 +57,7 @@ def rebuild_database(path: Path, why: str) -> None:
     draft.unlink(missing_ok=True)
     os.close(os.open(draft, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
     try:
-        open_salvaged(draft, read_committed(path), _build_damaged_path(path, stamp).name, why).close()
+        open_salvaged(draft, read_committed(path), _build_damaged_path(path, stamp).name, reason).close()
         draft.replace(path.with_name(f"{path.name}{_REBUILT_MARK}{stamp}"))
     except BaseException:
         draft.unlink(missing_ok=True)
@@ -88,9 +88,9 @@ def _build_damaged_path(path: Path, stamp: str) -> Path:
 class _InlineConnection(aiosqlite.Connection):
     """A connection that works in the caller's thread."""
 
-    def __init__(self, opened: sqlite3.Connection) -> None:
-        super().__init__(lambda: opened, 64)
-        self._connection = opened
+    def __init__(self, connection: sqlite3.Connection) -> None:
+        super().__init__(lambda: connection, 64)
+        self._connection = connection
 
     async def _execute(self, fn: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         return fn(*args, **kwargs)
@@ -292,8 +292,10 @@ async def _open_locked(path: Path, repair: bool) -> tuple[aiosqlite.Connection, 
         raise
 
 
-async def _connect(opening: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
-    opened_file = await asyncio.to_thread(opening)  # not by aiosqlite, which leaves a thread behind if opening fails
+async def _connect(open_connection: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
+    opened_file = await asyncio.to_thread(
+        open_connection
+    )  # not by aiosqlite, which leaves a thread behind if opening fails
     connection = aiosqlite.Connection(lambda: opened_file, 64)
     connection._thread.daemon = True  # a connection that nobody closed must not hang the exit of the process
     return await connection

@@ -51,16 +51,16 @@ async def add_attempt(db: Database, attempt: Attempt) -> None:
     )
 
 
-async def list_attempts(db: Database, who: str = "") -> list[Attempt]:
+async def list_attempts(db: Database, learner: str = "") -> list[Attempt]:
     """Return the attempts of one person, or of everybody, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT who, drill, level, seed, points, hints, seconds, answer, at_wall FROM drill_attempts"
         " WHERE ? IN ('', who) ORDER BY number",
-        (who,),
+        (learner,),
     )
     return [Attempt(*row) for row in rows]
 
 
-async def delete_attempts(db: Database, who: str, drill: str) -> int:
+async def delete_attempts(db: Database, learner: str, drill: str) -> int:
     """Delete one person's attempts, at one drill or at all. Returns how many there were. Raises StorageError."""
-    return await db.execute("DELETE FROM drill_attempts WHERE who = ? AND ? IN ('', drill)", (who, drill))
+    return await db.execute("DELETE FROM drill_attempts WHERE who = ? AND ? IN ('', drill)", (learner, drill))

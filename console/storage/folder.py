@@ -45,11 +45,11 @@ class FolderLock:
             os.close(self._descriptor)
             self._descriptor = -1
 
-    def _take_lock(self, how: int) -> bool:
+    def _take_lock(self, lock_mode: int) -> bool:
         if self._descriptor < 0:
             return True
         try:
-            fcntl.flock(self._descriptor, how | fcntl.LOCK_NB)
+            fcntl.flock(self._descriptor, lock_mode | fcntl.LOCK_NB)
         except BlockingIOError:
             return False
         except OSError:  # this file system supports no locks

@@ -57,11 +57,11 @@ async def list_unacknowledged_damages(db: Database) -> list[Damage]:
     return [Damage(row["at_wall"], row["file"], row["said"]) for row in rows]
 
 
-async def acknowledge_damages(db: Database, who: str, reason: str) -> list[Damage]:
+async def acknowledge_damages(db: Database, actor: str, reason: str) -> list[Damage]:
     """Record that a human has checked the cluster. Returns the damages acknowledged by this. Raises StorageError."""
     damages = await list_unacknowledged_damages(db)
     if damages:
-        await db.execute("UPDATE damages SET acknowledged = ? WHERE acknowledged = ''", (f"{who}: {reason}",))
+        await db.execute("UPDATE damages SET acknowledged = ? WHERE acknowledged = ''", (f"{actor}: {reason}",))
     return damages
 
 
@@ -110,44 +110,51 @@ class Journal:
 
     async def _write_change(
         self,
-        after: Injection,
-        before: InjectionState | None,
+        new_injection: Injection,
+        old_state: InjectionState | None,
         note: str,
-        changed: tuple[str, ...],
+        changed_fields: tuple[str, ...],
         *,
         only_live: bool = False,
     ) -> Injection:
-        """Write the changed columns, if the journal has the state `before`; None allows every state, or with
+        """Write the changed columns, if the journal has the state `old_state`; None allows every state, or with
         `only_live` every live one. Returns the injection as written: one that has ended loses its secrets."""
-        drops_secrets = not after.state.live and UNTIL_REVERTED in after.undo
+        drops_secrets = not new_injection.state.live and UNTIL_REVERTED in new_injection.undo
         if drops_secrets:
-            after = replace(after, undo={name: value for name, value in after.undo.items() if name != UNTIL_REVERTED})
-            changed = (*changed, "undo")
-        columns = {name: value for name, value in _build_row(after).items() if name in changed}
+            new_injection = replace(
+                new_injection,
+                undo={name: value for name, value in new_injection.undo.items() if name != UNTIL_REVERTED},
+            )
+            changed_fields = (*changed_fields, "undo")
+        columns = {name: value for name, value in _build_row(new_injection).items() if name in changed_fields}
         names = ", ".join(f"{name}=?" for name in columns)
 
         def change_row(db: Connection) -> None:
             row_count = db.execute(
                 f"UPDATE injections SET {names} WHERE id=? AND state=COALESCE(?, state) AND (? OR {LIVE_CONDITION})",  # noqa: S608 - names of our own
-                (*columns.values(), after.id, before, not only_live),
+                (*columns.values(), new_injection.id, old_state, not only_live),
             )
-            if (before is not None or only_live) and not row_count.rowcount:
-                raise ConcurrentUpdateError(f"injection {after.id} was changed by another process in the meantime")
-            _add_step(db, after, note)
+            if (old_state is not None or only_live) and not row_count.rowcount:
+                raise ConcurrentUpdateError(
+                    f"injection {new_injection.id} was changed by another process in the meantime"
+                )
+            _add_step(db, new_injection, note)
 
         await self._db.transact(change_row)
-        self._unwritten.pop(after.id, None)
+        self._unwritten.pop(new_injection.id, None)
         if drops_secrets:
-            await self._erase_log(after)
-        return after
+            await self._erase_log(new_injection)
+        return new_injection
 
-    async def _erase_log(self, ended: Injection) -> None:
+    async def _erase_log(self, ended_injection: Injection) -> None:
         """Remove the former rows from SQLite's log. A failure does not undo the change that is written already."""
         try:
             if not await self._db.truncate_log():
-                LOG.warning("the command of %s stays in the database's log while another process reads", ended.id)
+                LOG.warning(
+                    "the command of %s stays in the database's log while another process reads", ended_injection.id
+                )
         except StorageError as error:
-            LOG.warning("the command of %s may stay in the database's log: %s", ended.id, error)
+            LOG.warning("the command of %s may stay in the database's log: %s", ended_injection.id, error)
 
     async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> None:
         """Write how a revert ended.

@@ -34,12 +34,12 @@ async def read_arming(db: Database, lab: str) -> Arming:
     return Arming(bool(row["engaged"]), row["reason"], row["who"], row["at_wall"])
 
 
-async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, who: str) -> None:
+async def set_disarmed(db: Database, lab: str, disarmed: bool, reason: str, actor: str) -> None:
     """Disarm or arm a lab, durably. Raises StorageError."""
     await db.execute(
         "INSERT INTO lever VALUES (?, ?, ?, ?, ?) ON CONFLICT (lab) DO UPDATE SET engaged=excluded.engaged,"
         " reason=excluded.reason, who=excluded.who, at_wall=excluded.at_wall",
-        (lab, int(disarmed), reason, who, time.time()),
+        (lab, int(disarmed), reason, actor, time.time()),
     )
 
 

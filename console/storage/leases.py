@@ -121,29 +121,29 @@ async def has_living_holder(db: Database, lab: str, prefix: str) -> bool:
     return any(Holder(*row).running for row in await db.fetch_rows(sql, (lab, f"{prefix}*")))
 
 
-async def acquire_lease(db: Database, lab: str, name: str, who: str, seconds: float) -> Holder | None:
+async def acquire_lease(db: Database, lab: str, name: str, holder: str, seconds: float) -> Holder | None:
     """Take or renew a lease. Returns None, or the living holder who keeps it. Raises StorageError."""
 
     def take_lease(connection: Connection) -> Holder | None:
         sql = "SELECT holder, pid, boot, expires FROM leases WHERE lab=? AND name=?"
         row = connection.execute(sql, (lab, name)).fetchone()
         present = Holder(*row) if row else None
-        if present is not None and present.name != who and present.alive:
+        if present is not None and present.name != holder and present.alive:
             return present
         connection.execute(
             "INSERT INTO leases VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (lab, name) DO UPDATE SET"
             " holder=excluded.holder, pid=excluded.pid, boot=excluded.boot, renewed=excluded.renewed,"
             " expires=excluded.expires",
-            (lab, name, who, os.getpid(), read_boot_id(), read_boot_clock(), read_boot_clock() + seconds),
+            (lab, name, holder, os.getpid(), read_boot_id(), read_boot_clock(), read_boot_clock() + seconds),
         )
         return None
 
     return await db.transact(take_lease)
 
 
-async def release_lease(db: Database, lab: str, name: str, who: str) -> None:
-    """Release a lease, if `who` holds it. Raises StorageError."""
-    await db.execute("DELETE FROM leases WHERE lab=? AND name=? AND holder=?", (lab, name, who))
+async def release_lease(db: Database, lab: str, name: str, holder: str) -> None:
+    """Release a lease, if `holder` holds it. Raises StorageError."""
+    await db.execute("DELETE FROM leases WHERE lab=? AND name=? AND holder=?", (lab, name, holder))
 
 
 class ProcessIdentity(Struct, frozen=True):

@@ -56,10 +56,10 @@ class LoadFiles:
         """Replace the heartbeat."""
         _write_file(self._heartbeat, heartbeat)
 
-    def read_fault(self, run: str) -> LoadFault | None:
+    def read_fault(self, run_id: str) -> LoadFault | None:
         """Return the fault that was put on this load."""
         fault = _read_file(self._fault, LoadFault)
-        return fault if fault is not None and fault.run == run else None
+        return fault if fault is not None and fault.run == run_id else None
 
     def write_fault(self, fault: LoadFault) -> None:
         """Put a fault on a load."""
@@ -71,12 +71,12 @@ class LoadFiles:
         if fault is not None and fault.injection == injection:
             self._fault.unlink(missing_ok=True)
 
-    def remove_all(self, run: str) -> None:
+    def remove_all(self, run_id: str) -> None:
         """Remove the files of a load that has ended."""
-        if self.read_fault(run) is not None:
+        if self.read_fault(run_id) is not None:
             self._fault.unlink(missing_ok=True)
         heartbeat = _read_file(self._heartbeat, Heartbeat)
-        if heartbeat is not None and heartbeat.state.run == run:
+        if heartbeat is not None and heartbeat.state.run == run_id:
             self._heartbeat.unlink(missing_ok=True)
 
 

@@ -104,20 +104,22 @@ async def list_runs(db: Database, since: float = 0.0, until: float = 1e12) -> li
     return [_parse_run(r) for r in rows]
 
 
-async def list_newest_runs(db: Database, most: int) -> list[StoredRun]:
+async def list_newest_runs(db: Database, limit: int) -> list[StoredRun]:
     """Return the newest runs, newest first, without their journals, which are most of a row. Raises StorageError."""
     columns = ", ".join(f.name for f in fields(StoredRun) if f.name != "journal")
     rows = await db.fetch_rows(
         f"SELECT {columns}, '{{}}' AS journal FROM runs ORDER BY began_wall DESC, id DESC LIMIT ?",  # noqa: S608 - ours
-        (most,),
+        (limit,),
     )
     return [_parse_run(r) for r in rows]
 
 
-async def find_run(db: Database, run: str) -> StoredRun | None:
+async def find_run(db: Database, run_id: str) -> StoredRun | None:
     """Return the run with this id, or the only one whose id begins with it. Raises StorageError."""
-    rows = await db.fetch_rows("SELECT * FROM runs WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run, f"{run}%"))
-    exact = [r for r in rows if r["id"] == run]
+    rows = await db.fetch_rows(
+        "SELECT * FROM runs WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run_id, f"{run_id}%")
+    )
+    exact = [r for r in rows if r["id"] == run_id]
     matching_rows = exact or (rows if len(rows) == 1 else [])
     return _parse_run(matching_rows[0]) if matching_rows else None
 

@@ -99,13 +99,13 @@ def salvage_rows(image: bytes | bytearray) -> Salvaged:
     return salvaged
 
 
-def insert_rows(target: sqlite3.Connection, salvaged: Salvaged) -> None:
+def insert_rows(target: sqlite3.Connection, salvaged_data: Salvaged) -> None:
     """Insert the rows into an empty database. Raises sqlite3.Error."""
     # Of two copies of an injection, keep the one that is still to be reverted: reverting twice does no harm.
-    salvaged.rows.get("injections", []).sort(key=lambda row: row[5] in _CLOSED_STATES)
+    salvaged_data.rows.get("injections", []).sort(key=lambda row: row[5] in _CLOSED_STATES)
     target.execute("PRAGMA foreign_keys=OFF")  # the row that a foreign key refers to may be lost
     with hold_transaction(target):
-        for name, rows in salvaged.rows.items():
+        for name, rows in salvaged_data.rows.items():
             if rows and name not in _SKIPPED_TABLES:
                 marks = ", ".join("?" * len(rows[0]))
                 target.executemany(f"INSERT OR IGNORE INTO {name} VALUES ({marks})", rows)  # noqa: S608 - a name of our own
@@ -144,9 +144,9 @@ def _read_records(image: bytes) -> Iterator[tuple[int, list[Value]]]:
                 continue  # this row is damaged; the next may be intact
 
 
-def _read_cell(image: bytes, at: int, size: int, usable: int) -> tuple[int, list[Value]]:
-    length, at = _parse_varint(image, at)
-    number, at = _parse_varint(image, at)
+def _read_cell(image: bytes, offset: int, size: int, usable: int) -> tuple[int, list[Value]]:
+    length, offset = _parse_varint(image, offset)
+    number, offset = _parse_varint(image, offset)
     if length > _MAX_ROW_BYTES:
         raise ValueError(length)
     max_local = usable - 35
@@ -155,8 +155,8 @@ def _read_cell(image: bytes, at: int, size: int, usable: int) -> tuple[int, list
     if length > max_local:
         local = min_local + (length - min_local) % (usable - 4)
         local = local if local <= max_local else min_local
-    payload = bytearray(image[at : at + local])
-    next_page = int.from_bytes(image[at + local : at + local + 4], "big") if length > local else 0
+    payload = bytearray(image[offset : offset + local])
+    next_page = int.from_bytes(image[offset + local : offset + local + 4], "big") if length > local else 0
     while len(payload) < length:
         start = (next_page - 1) * size
         if next_page == 0 or start + 4 >= len(image):
@@ -177,28 +177,28 @@ def _parse_values(payload: bytes) -> list[Value]:
     return values
 
 
-def _parse_value(payload: bytes, kind: int, at: int) -> tuple[Value, int]:
+def _parse_value(payload: bytes, kind: int, offset: int) -> tuple[Value, int]:
     if kind == 0:
-        return None, at
+        return None, offset
     if kind in (8, 9):
-        return kind - 8, at
+        return kind - 8, offset
     if kind == 7:
-        return float(struct.unpack_from(">d", payload, at)[0]), at + 8
+        return float(struct.unpack_from(">d", payload, offset)[0]), offset + 8
     size = (kind - _FIRST_BLOB_TYPE) // 2 if kind >= _FIRST_BLOB_TYPE else _INTEGER_BYTES[kind]
-    raw = payload[at : at + size]
+    raw = payload[offset : offset + size]
     if len(raw) < size:
         raise ValueError(kind)
     if kind < _FIRST_BLOB_TYPE:
-        return int.from_bytes(raw, "big", signed=True), at + size
-    return (raw.decode("utf-8", "replace") if kind % 2 else raw), at + size
+        return int.from_bytes(raw, "big", signed=True), offset + size
+    return (raw.decode("utf-8", "replace") if kind % 2 else raw), offset + size
 
 
-def _parse_varint(data: bytes, at: int) -> tuple[int, int]:
+def _parse_varint(data: bytes, offset: int) -> tuple[int, int]:
     """Return one of SQLite's variable-length integers, of one to nine bytes, and the position after it."""
     value = 0
     for place in range(8):
-        byte = data[at + place]
+        byte = data[offset + place]
         value = value << 7 | byte & 0x7F
         if byte < 0x80:
-            return value, at + place + 1
-    return value << 8 | data[at + 8], at + 9
+            return value, offset + place + 1
+    return value << 8 | data[offset + 8], offset + 9

@@ -52,18 +52,18 @@ def split_words(text: str) -> tuple[str, ...]:
     return tuple(_WORD_PATTERN.findall(text))
 
 
-async def search_texts(db: Database, text: str, most: int = MAX_RESULTS) -> list[SearchResult]:
+async def search_texts(db: Database, text: str, limit: int = MAX_RESULTS) -> list[SearchResult]:
     """Return the texts that contain all words, each as the beginning of a word. Raises StorageError."""
     match = " ".join(f'"{w}"*' for w in split_words(text))
     if not match:
         return []
     results: list[SearchResult] = []
     for place in _SEARCHED_TABLES:
-        results += await _search_table(db, place, match, most)
+        results += await _search_table(db, place, match, limit)
     return results
 
 
-async def _search_table(db: Database, p: _SearchedTable, match: str, most: int) -> list[SearchResult]:
+async def _search_table(db: Database, p: _SearchedTable, match: str, limit: int) -> list[SearchResult]:
     index = p.indexed.index
     # Sorted by number, because sorting by rank would read every matching row before the first result.
     sql = (
@@ -72,7 +72,7 @@ async def _search_table(db: Database, p: _SearchedTable, match: str, most: int) 
         f" WHERE {index} MATCH ? ORDER BY {index}.rowid DESC LIMIT ?"
     )
     try:
-        rows = await db.fetch_rows(sql, (match, most))
+        rows = await db.fetch_rows(sql, (match, limit))
     except StorageError as error:
         if "no such" in str(error):
             raise StorageError(f"{p.where.value} texts cannot be searched: there is no index ({error})") from error

@@ -60,17 +60,19 @@ def ensure_indexes(connection: sqlite3.Connection) -> None:
     """
     rows = connection.execute("SELECT name, sql FROM sqlite_schema WHERE name GLOB 'search_*' AND sql IS NOT NULL")
     have = dict(rows.fetchall())
-    for indexed in ALL_INDEXES:
-        wanted_definitions = dict(indexed.build_definitions())
+    for indexed_table in ALL_INDEXES:
+        wanted_definitions = dict(indexed_table.build_definitions())
         if any(have.get(name) != sql for name, sql in wanted_definitions.items()):
             with suppress(sqlite3.OperationalError):
-                _create_index(connection, indexed, wanted_definitions)
+                _create_index(connection, indexed_table, wanted_definitions)
 
 
-def _create_index(connection: sqlite3.Connection, indexed: IndexedTable, wanted: dict[str, str]) -> None:
+def _create_index(
+    connection: sqlite3.Connection, indexed_table: IndexedTable, wanted_statements: dict[str, str]
+) -> None:
     with hold_transaction(connection):
-        for name in reversed(wanted):
-            connection.execute(f"DROP {'TABLE' if name == indexed.index else 'TRIGGER'} IF EXISTS {name}")
-        for sql in wanted.values():
+        for name in reversed(wanted_statements):
+            connection.execute(f"DROP {'TABLE' if name == indexed_table.index else 'TRIGGER'} IF EXISTS {name}")
+        for sql in wanted_statements.values():
             connection.execute(sql)
-        connection.execute(f"INSERT INTO {indexed.index}({indexed.index}) VALUES ('rebuild')")  # noqa: S608 - our names
+        connection.execute(f"INSERT INTO {indexed_table.index}({indexed_table.index}) VALUES ('rebuild')")  # noqa: S608 - our names

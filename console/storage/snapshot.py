@@ -62,10 +62,10 @@ def _apply_log(image: bytearray, log: bytes) -> None:
     if magic & ~1 != _WAL_MAGIC or sums != (first, second) or size == 0:
         return
     pages: dict[int, bytes] = {}
-    for at in range(_LOG_HEADER.size, len(log) - _FRAME_HEADER.size - size + 1, _FRAME_HEADER.size + size):
-        number, pages_after, *rest = _FRAME_HEADER.unpack_from(log, at)
-        data = log[at + _FRAME_HEADER.size : at + _FRAME_HEADER.size + size]
-        sums = _compute_checksum(data, _compute_checksum(log[at : at + 8], sums, little), little)
+    for offset in range(_LOG_HEADER.size, len(log) - _FRAME_HEADER.size - size + 1, _FRAME_HEADER.size + size):
+        number, pages_after, *rest = _FRAME_HEADER.unpack_from(log, offset)
+        data = log[offset + _FRAME_HEADER.size : offset + _FRAME_HEADER.size + size]
+        sums = _compute_checksum(data, _compute_checksum(log[offset : offset + 8], sums, little), little)
         if rest != [*salts, *sums]:
             return  # the frame is from an earlier log, or incomplete; nothing after it was committed
         pages[number] = data
@@ -82,7 +82,7 @@ def _compute_checksum(data: bytes, sums: tuple[int, int], little: bool) -> tuple
     if little != (sys.byteorder == "little"):
         words.byteswap()
     one, two = sums
-    for at in range(0, len(words), 2):
-        one = (one + words[at] + two) & 0xFFFFFFFF
-        two = (two + words[at + 1] + one) & 0xFFFFFFFF
+    for offset in range(0, len(words), 2):
+        one = (one + words[offset] + two) & 0xFFFFFFFF
+        two = (two + words[offset + 1] + one) & 0xFFFFFFFF
     return one, two

@@ -58,7 +58,7 @@ class BegunRun(Struct, frozen=True):
 
 
 async def add_begun_run(
-    db: Database, run: str, e: Experiment, place: RunLocation, began_wall: float, folder: str
+    db: Database, run_id: str, e: Experiment, place: RunLocation, began_wall: float, folder: str
 ) -> None:
     """Add a run that begins. Raises StorageError: then the run must not begin."""
     me = identify_this_process()
@@ -66,7 +66,7 @@ async def add_begun_run(
         "INSERT INTO runs_begun (id, experiment, source, max_targets, project, mode, lab, owner, began_wall,"
         " folder, record, pid, process, boot) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (
-            run,
+            run_id,
             e.title,
             e.source,
             e.max_targets,
@@ -84,13 +84,13 @@ async def add_begun_run(
     )
 
 
-async def record_failure(db: Database, run: str, why: str) -> None:
+async def record_failure(db: Database, run_id: str, reason: str) -> None:
     """Record that a run ended without a result.
 
     A failing database is ignored, because the process reports the error too.
     """
     with contextlib.suppress(StorageError):
-        await db.execute("UPDATE runs_begun SET broke = ? WHERE id = ?", (why, run))
+        await db.execute("UPDATE runs_begun SET broke = ? WHERE id = ?", (reason, run_id))
 
 
 async def list_unfinished_runs(db: Database) -> list[BegunRun]:
@@ -99,12 +99,12 @@ async def list_unfinished_runs(db: Database) -> list[BegunRun]:
     return [_parse_begun_run(r) for r in rows]
 
 
-async def find_begun_run(db: Database, run: str) -> BegunRun | None:
+async def find_begun_run(db: Database, run_id: str) -> BegunRun | None:
     """Return the run with this id, or the only one whose id begins with it, finished or not. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT * FROM runs_begun WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run, f"{run}%")
+        "SELECT * FROM runs_begun WHERE id = ? OR id LIKE ? ORDER BY id LIMIT 2", (run_id, f"{run_id}%")
     )
-    exact = [r for r in rows if r["id"] == run]
+    exact = [r for r in rows if r["id"] == run_id]
     matching_rows = exact or (rows if len(rows) == 1 else [])
     return _parse_begun_run(matching_rows[0]) if matching_rows else None
 

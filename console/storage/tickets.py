@@ -59,7 +59,7 @@ class IncidentSnapshot(Struct, frozen=True):
     record: str = ""
 
 
-async def record_incident(db: Database, who: str, s: IncidentSnapshot) -> str:
+async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
     """Write an incident to its ticket and return the ticket's id. Raises StorageError.
 
     A new cause gets a new ticket. A known one gets another occurrence, or an update if the incident is still open.
@@ -70,7 +70,7 @@ async def record_incident(db: Database, who: str, s: IncidentSnapshot) -> str:
     def write_incident(connection: Connection) -> str:
         old = _find_newest(connection, s)
         if old is None:
-            return _open_ticket(connection, who, s, (evidence, diagnosis))
+            return _open_ticket(connection, actor, s, (evidence, diagnosis))
         has_recurred = _is_next_occurrence(old, s.began_wall)
         if has_recurred:
             is_resolved = old["state"] == TicketState.RESOLVED
@@ -81,7 +81,7 @@ async def record_incident(db: Database, who: str, s: IncidentSnapshot) -> str:
                 (s.began_wall, state, s.severity, old["id"]),
             )
             message = f"occurrence {old['count'] + 1}"
-            _add_entry(connection, old["id"], who, "reopened" if is_resolved else "back", message, s.began_wall)
+            _add_entry(connection, old["id"], actor, "reopened" if is_resolved else "back", message, s.began_wall)
         severity = s.severity if has_recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
         has_more_evidence = (
             has_recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
@@ -112,7 +112,7 @@ def _is_next_occurrence(ticket: Row, began_wall: float) -> bool:
     return bool(began_wall > max(ticket["began_wall"] + SAME_MOMENT_S, ticket["over_wall"] - SAME_MOMENT_S))
 
 
-async def record_end(db: Database, who: str, ticket: str, at_wall: float, why: str) -> None:
+async def record_end(db: Database, actor: str, ticket: str, at_wall: float, reason: str) -> None:
     """Record the end of an incident, which resolves its ticket unless that is held. Raises StorageError."""
 
     def write_end(connection: Connection) -> None:
@@ -124,7 +124,7 @@ async def record_end(db: Database, who: str, ticket: str, at_wall: float, why: s
             "UPDATE tickets SET over_wall = ?, last_wall = max(last_wall, ?), state = ? WHERE id = ?",
             (at_wall, at_wall, old["state"] if is_held else TicketState.RESOLVED, ticket),
         )
-        _add_entry(connection, ticket, who, "over", f"{why}; held" if is_held else why, at_wall)
+        _add_entry(connection, ticket, actor, "over", f"{reason}; held" if is_held else reason, at_wall)
 
     await db.transact(write_end)
 
@@ -147,13 +147,13 @@ async def record_diagnosis(db: Database, ticket: str, author: str, diagnosis: Ma
     await db.transact(write_diagnosis)
 
 
-async def link_ticket(db: Database, who: str, ticket: str, *, injection: str = "", run: str = "") -> None:
+async def link_ticket(db: Database, actor: str, ticket: str, *, injection: str = "", run: str = "") -> None:
     """Link a ticket to the injection or the run that it has to do with. Raises StorageError."""
 
     def write_link(connection: Connection) -> None:
         old = _find_row(connection, ticket)
         if injection and (old is None or old["injection"] != injection):  # a console and `revert` may both link it
-            _add_entry(connection, ticket, who, INJECTED_ENTRY, injection)
+            _add_entry(connection, ticket, actor, INJECTED_ENTRY, injection)
         connection.execute(
             "UPDATE tickets SET injection = CASE WHEN ? = '' THEN injection ELSE ? END,"
             " run = CASE WHEN ? = '' THEN run ELSE ? END WHERE id = ?",
@@ -163,18 +163,18 @@ async def link_ticket(db: Database, who: str, ticket: str, *, injection: str = "
     await db.transact(write_link)
 
 
-async def record_escalation(db: Database, who: str, ticket: str, route: str, minutes: float) -> None:
+async def record_escalation(db: Database, actor: str, ticket: str, route: str, minutes: float) -> None:
     """Record that nobody acknowledged a ticket and that another route was alerted. Raises StorageError."""
     message = f"to {route}: nobody acknowledged it for {minutes:g} min"
-    await db.transact(lambda connection: _add_entry(connection, ticket, who, "escalated", message))
+    await db.transact(lambda connection: _add_entry(connection, ticket, actor, "escalated", message))
 
 
-async def record_issue(db: Database, who: str, ticket: str, url: str) -> None:
+async def record_issue(db: Database, actor: str, ticket: str, url: str) -> None:
     """Record that an issue was opened for a ticket. Raises StorageError."""
-    await db.transact(lambda connection: _add_entry(connection, ticket, who, ISSUE_ENTRY, url))
+    await db.transact(lambda connection: _add_entry(connection, ticket, actor, ISSUE_ENTRY, url))
 
 
-async def apply_act(db: Database, who: str, ticket: str, what: TicketAct, text: str) -> Ticket:
+async def apply_act(db: Database, actor: str, ticket: str, act: TicketAct, text: str) -> Ticket:
     """Change a ticket as a human asks, and return it. Raises TicketError if that is impossible, StorageError."""
     text = clean_line(text.strip(), MAX_TEXT_CHARS)
 
@@ -182,16 +182,16 @@ async def apply_act(db: Database, who: str, ticket: str, what: TicketAct, text: 
         old = _find_row(connection, ticket)
         if old is None:
             raise build_no_ticket_error(ticket)
-        if what is TicketAct.NOTE and not text:
+        if act is TicketAct.NOTE and not text:
             raise TicketError("a note needs a text")
-        state = _STATE_AFTER.get(what)
+        state = _STATE_AFTER.get(act)
         if state is not None:
             if old["state"] == state:
                 raise TicketError(f"{old['id']} is {state} already")
-            if old["state"] == TicketState.RESOLVED and what is TicketAct.ACK:
+            if old["state"] == TicketState.RESOLVED and act is TicketAct.ACK:
                 raise TicketError(f"{old['id']} is resolved; it reopens by itself when the problem returns")
             connection.execute("UPDATE tickets SET state = ? WHERE id = ?", (state, old["id"]))
-        _add_entry(connection, old["id"], who, what.value if state is None else state.value, text)
+        _add_entry(connection, old["id"], actor, act.value if state is None else state.value, text)
         return _find_row(connection, old["id"])
 
     result = await db.transact(change_state)
@@ -231,12 +231,12 @@ async def list_entries(db: Database, ticket: str) -> list[TicketEntry]:
     return [TicketEntry(*r) for r in rows]
 
 
-async def find_similar_tickets(db: Database, lab: str, component: str, symptom: str, most: int = 5) -> list[Ticket]:
+async def find_similar_tickets(db: Database, lab: str, component: str, symptom: str, limit: int = 5) -> list[Ticket]:
     """Return tickets of this lab with the same symptom or component, most similar first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM tickets WHERE lab = ? AND (component = ? OR symptom = ?)"
         " ORDER BY (component = ?) + (symptom = ?) DESC, last_wall DESC LIMIT ?",
-        (lab, component, symptom, component, symptom, most),
+        (lab, component, symptom, component, symptom, limit),
     )
     return [_parse_ticket(r) for r in rows]
 
@@ -254,7 +254,7 @@ def _find_row(connection: Connection, ticket: str) -> Row | None:
     return row
 
 
-def _open_ticket(connection: Connection, who: str, s: IncidentSnapshot, texts: tuple[str, str]) -> str:
+def _open_ticket(connection: Connection, actor: str, s: IncidentSnapshot, texts: tuple[str, str]) -> str:
     number = connection.execute("SELECT COALESCE(max(number), 0) + 1 FROM tickets").fetchone()[0]
     values = (
         f"T{number}",
@@ -278,17 +278,24 @@ def _open_ticket(connection: Connection, who: str, s: IncidentSnapshot, texts: t
     )
     marks = ", ".join("?" * len(values))
     connection.execute(f"INSERT INTO tickets VALUES ({marks})", values)  # noqa: S608 - question marks
-    _add_entry(connection, f"T{number}", who, "opened", f"{s.component}: {s.symptom}", s.began_wall)
+    _add_entry(connection, f"T{number}", actor, "opened", f"{s.component}: {s.symptom}", s.began_wall)
     return f"T{number}"
 
 
 def _add_entry(
-    connection: Connection, ticket: str, who: str, what: str, text: str, at_wall: float | None = None
+    connection: Connection, ticket: str, actor: str, entry_kind: str, text: str, at_wall: float | None = None
 ) -> None:
     connection.execute(
         "INSERT INTO ticket_entries SELECT NULL, ?, COALESCE(max(seq), 0) + 1, ?, ?, ?, ? FROM ticket_entries"
         " WHERE ticket = ?",
-        (ticket, time.time() if at_wall is None else at_wall, who, what, clean_line(text, MAX_TEXT_CHARS), ticket),
+        (
+            ticket,
+            time.time() if at_wall is None else at_wall,
+            actor,
+            entry_kind,
+            clean_line(text, MAX_TEXT_CHARS),
+            ticket,
+        ),
     )
 
 

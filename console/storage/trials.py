@@ -43,12 +43,12 @@ async def add_trial(db: Database, seed: int, mode: str, results: Iterable[tuple[
     return await db.transact(add_rows)
 
 
-async def list_results(db: Database, most: int) -> dict[str, list[TrialResult]]:
+async def list_results(db: Database, limit: int) -> dict[str, list[TrialResult]]:
     """Return the newest results of each failure mode, oldest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT trial, scenario, at_wall, seed, mode, result, said FROM (SELECT *, ROW_NUMBER() OVER"
         " (PARTITION BY scenario ORDER BY trial DESC) AS back FROM trials) WHERE back <= ? ORDER BY trial",
-        (most,),
+        (limit,),
     )
     results: dict[str, list[TrialResult]] = {}
     for row in rows:

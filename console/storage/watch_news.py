@@ -46,10 +46,10 @@ async def find_newest_number(db: Database) -> int:
     return int(rows[0][0])
 
 
-async def list_events_after(db: Database, number: int, most: int = 50) -> list[tuple[int, RepositoryEvent]]:
+async def list_events_after(db: Database, number: int, limit: int = 50) -> list[tuple[int, RepositoryEvent]]:
     """Return the events after a number, oldest first, with their numbers. Raises StorageError."""
     rows = await db.fetch_rows(
-        "SELECT * FROM repository_events WHERE number > ? ORDER BY number LIMIT ?", (number, most)
+        "SELECT * FROM repository_events WHERE number > ? ORDER BY number LIMIT ?", (number, limit)
     )
     return [(r["number"], RepositoryEvent(*tuple(r)[2:])) for r in rows]
 
@@ -60,11 +60,11 @@ async def find_event(db: Database, number: int) -> RepositoryEvent | None:
     return RepositoryEvent(*tuple(rows[0])[2:]) if rows else None
 
 
-async def list_events_before(db: Database, wall: float, seconds: float, most: int = 8) -> list[RepositoryEvent]:
+async def list_events_before(db: Database, wall: float, seconds: float, limit: int = 8) -> list[RepositoryEvent]:
     """Return the events in the `seconds` before a moment, newest first. Raises StorageError."""
     rows = await db.fetch_rows(
         "SELECT * FROM repository_events WHERE at_wall <= ? AND at_wall > ? ORDER BY at_wall DESC LIMIT ?",
-        (wall, wall - seconds, most),
+        (wall, wall - seconds, limit),
     )
     return [RepositoryEvent(*tuple(r)[2:]) for r in rows]
 

@@ -91,13 +91,13 @@ class ReplicaChecker(Checker):
         """Return a message for each range whose ballast has changed. Raises PlatformError if none can be evaluated."""
         differences = []
         is_complete = True
-        for prefix, written in self._ballast.items():
+        for prefix, written_records in self._ballast.items():
             checksums = await self._read_agreed(prefix, prefix + b"\xff")
             if checksums is None:
                 is_complete = False
-            elif set(checksums.values()) != {written}:
+            elif set(checksums.values()) != {written_records}:
                 differences.append(
-                    f"of {written.keys} keys that were written before the faults, {_describe(checksums)}"
+                    f"of {written_records.keys} keys that were written before the faults, {_describe(checksums)}"
                 )
         if not is_complete and not differences:
             raise PlatformError("not every replica of the ballast gave its checksum")

@@ -41,14 +41,14 @@ class TimestampChecker(Checker):
         self._members: list[str] = []
         self._highest = _Response(0, "")
         self._answer_count = 0
-        self._responding_members: set[str] = set()
+        self._live_members: set[str] = set()
         self._violation_count = 0
         self._first_violation = ""
         self._last_failure = "no member is known"
 
     async def prepare(self) -> None:
         self._cluster_id = int(self._config.cluster_id or await request_cluster_id(self._lab.pd))
-        self._members = [each.service for each in await self._lab.list_instances() if each.role is Role.PD]
+        self._members = [instance.service for instance in await self._lab.list_instances() if instance.role is Role.PD]
 
     async def watch(self) -> None:
         await asyncio.gather(*map(self._poll_timestamps, self._members))
@@ -66,21 +66,23 @@ class TimestampChecker(Checker):
                 self._add_response(_Response(timestamp, member), earlier_timestamp)
                 await asyncio.sleep(PERIOD_S)
 
-    def _add_response(self, response: _Response, earlier: _Response) -> None:
+    def _add_response(self, response: _Response, earlier_response: _Response) -> None:
         self._answer_count += 1
-        self._responding_members.add(response.member)
+        self._live_members.add(response.member)
         self._highest = max(self._highest, response)
-        if response.timestamp > earlier.timestamp:
+        if response.timestamp > earlier_response.timestamp:
             return
         self._violation_count += 1
-        back_s = convert_to_wall(earlier.timestamp) - convert_to_wall(response.timestamp)
+        back_s = convert_to_wall(earlier_response.timestamp) - convert_to_wall(response.timestamp)
         self._first_violation = self._first_violation or (
-            f"{response.member} gave the timestamp {response.timestamp} after {earlier.member} had given "
-            f"{earlier.timestamp}, which is {back_s:.3f} s later"
+            f"{response.member} gave the timestamp {response.timestamp} after {earlier_response.member} had given "
+            f"{earlier_response.timestamp}, which is {back_s:.3f} s later"
         )
 
     async def conclude(self) -> OracleResult:
         if not self._answer_count:
             raise PlatformError(f"PD gave no timestamp ({self._last_failure})")
-        summary = f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._responding_members))} rose in order"
+        summary = (
+            f"{pluralize(self._answer_count, 'timestamp')} of {join_words(sorted(self._live_members))} rose in order"
+        )
         return OracleResult(self.oracle, self._violation_count, self._first_violation or summary)

@@ -42,7 +42,7 @@ def parse_size(text: str) -> tuple[int, int]:
     columns, _, rows = text.lower().partition("x")
     if columns.isdecimal() and rows.isdecimal() and len(text) < 10:
         size = (int(columns), int(rows))
-        if all(low <= n <= high for low, n, high in zip(MIN_SIZE, size, MAX_SIZE, strict=True)):
+        if all(minimum <= n <= maximum for minimum, n, maximum in zip(MIN_SIZE, size, MAX_SIZE, strict=True)):
             return size
     raise SizeError(
         f"{text!r} is no size: COLUMNSxROWS, from {MIN_SIZE[0]}x{MIN_SIZE[1]} to {MAX_SIZE[0]}x{MAX_SIZE[1]}"
@@ -50,12 +50,17 @@ def parse_size(text: str) -> tuple[int, int]:
 
 
 def record_demo(
-    path: Path, script: Script, played: PlayedDemo, form: TapeFormat, progress: ProgressListener = lambda _: None
+    path: Path, script: Script, played_demo: PlayedDemo, form: TapeFormat, progress: ProgressListener = lambda _: None
 ) -> None:
     """Write the tape of a played demo, with a marker at each chapter. Raises OSError if it cannot be written."""
     asyncio.run(
         _write_frames(
-            path, played.frames, form, f"Chaos Console: {script.title}", _mark_chapters(played.frames), progress
+            path,
+            played_demo.frames,
+            form,
+            f"Chaos Console: {script.title}",
+            _mark_chapters(played_demo.frames),
+            progress,
         )
     )
 
@@ -111,8 +116,8 @@ async def _write_frames(
     zero = frames[0].now
     end = frames[-1].now
     events = list(marks)
-    async for frame, written in draw_frames(frames, form.size, form.theme):
-        events.append(TapeEvent(frame.now - zero, "o", written))
+    async for frame, output in draw_frames(frames, form.size, form.theme):
+        events.append(TapeEvent(frame.now - zero, "o", output))
         progress((frame.now - zero) / max(0.001, end - zero))
     events.append(TapeEvent(end - zero + LAST_FRAME_S, "o", END_SEQUENCE.format(rows=form.size[1])))
     events.sort(key=lambda e: e.t)

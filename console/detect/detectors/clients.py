@@ -102,9 +102,11 @@ def is_load_off(cluster: Cluster) -> bool:
     )
 
 
-def _estimate_onset(first: Interval, baseline: float) -> float:
+def _estimate_onset(first_interval: Interval, baseline: float) -> float:
     """Return when the throughput broke off within the first low interval, assuming the usual rate until then."""
-    return max(0.0, first.t - first.seconds + min(first.seconds, first.count / baseline))
+    return max(
+        0.0, first_interval.t - first_interval.seconds + min(first_interval.seconds, first_interval.count / baseline)
+    )
 
 
 def find_newer_intervals(load: Workload, t: float) -> list[Interval]:

@@ -60,7 +60,7 @@ class HungDiskDetector(Detector):
     def _evaluate_member(self, member: Member, cluster: Cluster, ledger: Ledger) -> None:
         name = member.name
         probe = cluster.get_probe(name, "etcd")
-        newest = max((other.applied or 0 for other in cluster.members.values()), default=0)
+        newest = max((other_member.applied or 0 for other_member in cluster.members.values()), default=0)
         is_behind = member.applied is not None and member.applied < newest
         if not is_behind or not member.has_etcd_leader or probe.lost:
             self._lagging_members.pop(name, None)

@@ -137,11 +137,11 @@ class InstanceDetector(Detector):
         return is_old and (is_unheard or is_leftover(cluster, c.service))
 
 
-def _read_exit_status(c: Instance, known: Finding | None) -> tuple[float | None, str]:
+def _read_exit_status(c: Instance, known_finding: Finding | None) -> tuple[float | None, str]:
     """Return the exit code of a process, or None and the reason that stands in its place. The first one stays."""
-    if known and known.value is not None:
-        return known.value, ""
-    reason = known.other if known and known.other not in _PLAIN_ENDS else c.reason
+    if known_finding and known_finding.value is not None:
+        return known_finding.value, ""
+    reason = known_finding.other if known_finding and known_finding.other not in _PLAIN_ENDS else c.reason
     if not reason and c.exit_code == _EXIT_CODE_OF_FAILED_START:
         reason = f"could not be started (code {_EXIT_CODE_OF_FAILED_START})"
     return None if reason else c.exit_code, reason
@@ -311,4 +311,4 @@ class LimitDetector(Detector):
 def _find_update(name: str, cluster: Cluster, t: float) -> float:
     """Return the time of the command that changed an instance's limits shortly before `t`; `t` if there was none."""
     updates = (e.t for e in reversed(cluster.events) if e.service == name and e.action == "update")
-    return next((at for at in updates if 0 <= t - at < MAX_UPDATE_AGE_S), t)
+    return next((updated_at for updated_at in updates if 0 <= t - updated_at < MAX_UPDATE_AGE_S), t)

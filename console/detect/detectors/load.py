@@ -131,12 +131,12 @@ class ForeignLoadDetector(Detector):
         )  # bytes do not tell it: every store that keeps a copy gets those of a write
 
 
-def _read_requests(cluster: Cluster, after: float) -> _Round | None:
-    """Return the newest scrapes if all are later than `after` and the client has reported on their time."""
+def _read_requests(cluster: Cluster, after_time: float) -> _Round | None:
+    """Return the newest scrapes if all are later than `after_time` and the client has reported on their time."""
     scrapes = {}
     for name, store in cluster.stores.items():
         if store.metrics is not None and cluster.t - store.metrics.at <= 2 * FRESH_SCRAPE_S:
-            if store.metrics.at <= after or "grpc_n" not in store.metrics.rates:
+            if store.metrics.at <= after_time or "grpc_n" not in store.metrics.rates:
                 return None
             scrapes[name] = store.metrics
     if not scrapes or cluster.workload.counted_by != "client":
@@ -163,10 +163,10 @@ def _rate_own_requests(cluster: Cluster, store: str) -> float:
     return sum(tick.sent.get(store, 0) for tick in recent if tick.ended <= metrics.at) / metrics.seconds
 
 
-def _read_bytes(cluster: Cluster, after: float) -> _Round | None:
-    """Return what the stores receive, if the client has a sample that is later than `after`."""
+def _read_bytes(cluster: Cluster, after_time: float) -> _Round | None:
+    """Return what the stores receive, if the client has a sample that is later than `after_time`."""
     client = next((c.stats for c in cluster.instances.values() if c.role is Role.LOAD and c.stats), None)
-    if client is None or client.at <= after or not client.tx_rate:
+    if client is None or client.at <= after_time or not client.tx_rate:
         return None
     if cluster.consistency is not None and cluster.consistency.is_running:
         return None  # the bytes of its requests are not counted apart

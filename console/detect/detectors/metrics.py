@@ -76,7 +76,7 @@ class MetricsDetector(Detector):
             ledger.clear(symptom, name, t)
 
     def _list_slowdowns(self, symptom: Symptom, t: float) -> list[float]:
-        return [factor for at, factor in self._slowdowns[symptom].values() if t - at < FRESH_SCRAPE_S]
+        return [factor for measured_at, factor in self._slowdowns[symptom].values() if t - measured_at < FRESH_SCRAPE_S]
 
     def _evaluate_host(self, cluster: Cluster, ledger: Ledger) -> None:
         by_wait = (self._list_slowdowns(symptom, cluster.t) for symptom in _MEASURE_BY_WAIT)

@@ -36,40 +36,40 @@ class OwnReadsDetector(Detector):
             self._evaluate_stall(latest, names, ledger)
             self._evaluate_waits(latest, names, ledger)
 
-    def _evaluate_stall(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
+    def _evaluate_stall(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
         """Report a stall for the store that led most of its regions. The finding stays there while they come back."""
-        if not latest.is_stall:
-            ledger.clear(Symptom.UNSERVED, self._stalled_store, latest.t - latest.seconds / 2)
+        if not latest_round.is_stall:
+            ledger.clear(Symptom.UNSERVED, self._stalled_store, latest_round.t - latest_round.seconds / 2)
             self._stalled_store = None
             return
-        counts = Counter(names[store] for store in latest.stalled if store in names)
+        counts = Counter(names[store] for store in latest_round.stalled if store in names)
         if self._stalled_store is None and counts:
             self._stalled_store = counts.most_common(1)[0][0]
         name = self._stalled_store
         if name is None:
             return
-        onset = latest.t - latest.waited_s
+        onset = latest_round.t - latest_round.waited_s
         earlier_finding = ledger.find(Symptom.UNSERVED, name)
-        most_stalled: float = len(latest.stalled)
+        most_stalled: float = len(latest_round.stalled)
         if earlier_finding is not None and earlier_finding.value is not None:
             most_stalled = max(most_stalled, earlier_finding.value)
-        ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest.regions))
+        ledger.report(Symptom.UNSERVED, name, onset, value=most_stalled, other=str(latest_round.regions))
 
-    def _evaluate_waits(self, latest: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
+    def _evaluate_waits(self, latest_round: ReadRound, names: dict[int, str], ledger: Ledger) -> None:
         """Evaluate the fastest read of each store: one that waited for an election says nothing about the new leader.
 
         A single read a second follows every hiccup of the host, so slow reads support an incident, but open none.
         """
         fastest_ms: dict[str, float] = {}
-        for read in latest.served:
+        for read in latest_round.served:
             if (name := names.get(read.store)) is not None:
                 fastest_ms[name] = min(read.ms, fastest_ms.get(name, read.ms))
         for name, ms in fastest_ms.items():
             if not ledger.noise.is_void(Signal.PACE):
-                self._waits[name].add_value(latest.t, ms)
+                self._waits[name].add_value(latest_round.t, ms)
                 ledger.report_series(Symptom.READS_SLOW, name, self._waits[name], alone=False)
         for name, series in self._waits.items():
-            if series.is_unusual and latest.t - series.latest_at > LATENCY_TUNING.run * latest.seconds:
+            if series.is_unusual and latest_round.t - series.latest_at > LATENCY_TUNING.run * latest_round.seconds:
                 ledger.clear(Symptom.READS_SLOW, name, series.latest_at)  # the store leads no sampled region any more
 
 

@@ -110,30 +110,30 @@ class PdLeaderDetector(Detector):
             ledger.clear(Symptom.LEADER_UNSTABLE, WHOLE_PD, self._transfers[-1][0])
             self._transfers.clear()
 
-    def _evaluate_change(self, old: str, new: str, t: float, ledger: Ledger) -> None:
-        self._leader = new
+    def _evaluate_change(self, old_leader: str, new_leader: str, t: float, ledger: Ledger) -> None:
+        self._leader = new_leader
         way_back = self._way_back
         self._way_back = None
         is_unstable = ledger.find(Symptom.LEADER_UNSTABLE, WHOLE_PD) is not None
         if (
-            (old, new) == way_back
+            (old_leader, new_leader) == way_back
             and self._transfers
             and t - self._transfers[-1][0] < MAX_TRANSFER_S
             and not is_unstable
         ):
             return
-        failed = {name for name, at in self._failed_at.items() if at >= t - SETTLED_S}
-        if old not in failed:
-            self._transfers.append((t, old, new))
-            self._way_back = new, old
+        failed = {name for name, failed_at in self._failed_at.items() if failed_at >= t - SETTLED_S}
+        if old_leader not in failed:
+            self._transfers.append((t, old_leader, new_leader))
+            self._way_back = new_leader, old_leader
         recent = [transfer for transfer in self._transfers if t - transfer[0] <= CHANGES_WINDOW_S]
         if len(recent) >= MIN_CHANGES or is_unstable:
-            leaders = join_words([to for _, _, to in recent[-MIN_CHANGES:]])
+            leaders = join_words([leader_name for _, _, leader_name in recent[-MIN_CHANGES:]])
             ledger.report(Symptom.LEADER_UNSTABLE, WHOLE_PD, t, value=len(recent), other=leaders)
         else:
-            is_election = old in failed and len(failed) > 1  # after a lost majority any member may win
-            ledger.report(Symptom.LEADER_MOVED, old, t, other=new, alone=not is_election)
-            ledger.clear(Symptom.LEADER_MOVED, old, t)
+            is_election = old_leader in failed and len(failed) > 1  # after a lost majority any member may win
+            ledger.report(Symptom.LEADER_MOVED, old_leader, t, other=new_leader, alone=not is_election)
+            ledger.clear(Symptom.LEADER_MOVED, old_leader, t)
 
 
 def _evaluate_leader_loss(cluster: Cluster, ledger: Ledger) -> None:

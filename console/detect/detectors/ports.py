@@ -40,8 +40,8 @@ class PortDetector(Detector):
             if not ledger.active:
                 continue
             if probe.reach.answered:
-                for ended in (s for s in self.raises if s is not symptom):
-                    ledger.clear(ended, name, probe.at)
+                for other_symptom in (s for s in self.raises if s is not symptom):
+                    ledger.clear(other_symptom, name, probe.at)
             elif direct.lost and direct.reach in _SYMPTOM_BY_DIRECT_REACH and ledger.find(Symptom.SILENT, name):
                 ledger.report(_SYMPTOM_BY_DIRECT_REACH[direct.reach], name, cluster.t)
 
@@ -96,8 +96,8 @@ class IntermittentDetector(Detector):
 
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the new outcomes of every process."""
-        for name, published in list_published_probes(cluster):
-            for is_direct, probe in ((False, published), (True, cluster.get_probe(name, "direct"))):
+        for name, published_probe in list_published_probes(cluster):
+            for is_direct, probe in ((False, published_probe), (True, cluster.get_probe(name, "direct"))):
                 if probe.at and self._samples.take((name, is_direct), probe.at):
                     self._evaluate_outcome(name, self._outcomes[name, is_direct], probe, ledger)
 

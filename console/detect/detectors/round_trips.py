@@ -120,18 +120,18 @@ def _evaluate_delay(name: str, target: _Target, common_share: float, cluster: Cl
 
 
 def _evaluate_lateness(
-    name: str, target: _Target, highest_share: float, fresh: Iterable[_Target], ledger: Ledger
+    name: str, target: _Target, highest_share: float, fresh_targets: Iterable[_Target], ledger: Ledger
 ) -> None:
     """Report that many answers are late.
 
     Args:
         highest_share: Of any other process.
-        fresh: All processes that have answered recently.
+        fresh_targets: All processes that have answered recently.
     """
     delays = sorted(ms for _, ms in target.late)
     if len(delays) >= MIN_LATE and target.late_share >= max(MIN_LATE_SHARE, MIN_LATE_EXCESS * highest_share):
         onset = target.late[1][0]  # a single answer may be late at any time
-        is_standalone = _is_slower_than_others(target, fresh)
+        is_standalone = _is_slower_than_others(target, fresh_targets)
         ledger.report(
             Symptom.SLOW, name, onset, value=median(delays), baseline=target.series.expected, alone=is_standalone
         )
@@ -142,12 +142,12 @@ def _evaluate_lateness(
             ledger.clear(symptom, name, target.late[0][0] if target.late else target.late_at)
 
 
-def _is_slower_than_others(target: _Target, fresh: Iterable[_Target]) -> bool:
+def _is_slower_than_others(target: _Target, fresh_targets: Iterable[_Target]) -> bool:
     """Return whether the late answers of a process wait unusually long beside the slowest ones of the others.
 
     A count of late answers is not enough. Each process has its own limit for them, and on a busy host chance decides
     which of the equally slow answers exceed theirs.
     """
     share = target.late_share
-    waits_ms = [other.calculate_wait_ms(share) for other in fresh if other is not target]
+    waits_ms = [other_target.calculate_wait_ms(share) for other_target in fresh_targets if other_target is not target]
     return target.calculate_wait_ms(share) > ROUND_TRIP.ratio * max(waits_ms, default=0.0)

@@ -65,11 +65,11 @@ class SlowScoreDetector(Detector):
             ledger.report(Symptom.NETWORK_SCORE, centre, cluster.t - HEARTBEAT_PERIOD_S, alone=is_standalone)
         ledger.clear_all((Symptom.NETWORK_SCORE,), but=frozenset[str]().union(*links))
 
-    def _has_risen(self, key: tuple[str, int | None], score: int, at: float) -> bool:
+    def _has_risen(self, key: tuple[str, int | None], score: int, reported_at: float) -> bool:
         """Note a score, and return whether it rose within two heartbeats. The first one of a session may be old."""
         before, rose_at = self._scores.get(key, (score, -math.inf))
-        self._scores[key] = score, at if score > before else rose_at
-        return at - self._scores[key][1] <= RECENT_RISE_S
+        self._scores[key] = score, reported_at if score > before else rose_at
+        return reported_at - self._scores[key][1] <= RECENT_RISE_S
 
     def _evaluate_disk(self, cluster: Cluster, store: Store, pd: PdStore, is_rising: bool, ledger: Ledger) -> None:
         name = store.name

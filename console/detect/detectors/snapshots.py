@@ -53,11 +53,11 @@ class SnapshotDetector(Detector):
         ledger.clear(Symptom.SNAPSHOTS_NEEDED, name, t)
 
 
-def _count_gain(before: StoreMetrics | None, now: StoreMetrics) -> float:
+def _count_gain(old_metrics: StoreMetrics | None, now: StoreMetrics) -> float:
     """Return the snapshots that a store has applied between two scrapes. A new process counts from zero."""
-    if before is None:
+    if old_metrics is None:
         return 0.0
     applied_count = now.values.get("snapshots_applied", 0.0)
-    if before.values.get("process_start_time_seconds") != now.values.get("process_start_time_seconds"):
+    if old_metrics.values.get("process_start_time_seconds") != now.values.get("process_start_time_seconds"):
         return applied_count
-    return applied_count - before.values.get("snapshots_applied", 0.0)
+    return applied_count - old_metrics.values.get("snapshots_applied", 0.0)

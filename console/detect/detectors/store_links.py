@@ -78,7 +78,11 @@ class StoreLinksDetector(Detector):
 
     def _evaluate_links(self, symptom: Symptom, t: float, cluster: Cluster, ledger: Ledger) -> None:
         """Report the store that all bad links have in common, if two stores say so."""
-        fresh = {name: links for name, (at, links) in self._reports.items() if cluster.t - at < FRESH_SCRAPE_S}
+        fresh = {
+            name: links
+            for name, (reported_at, links) in self._reports.items()
+            if cluster.t - reported_at < FRESH_SCRAPE_S
+        }
         bad = {name: [peer for peer, s in links.items() if s is symptom] for name, links in fresh.items()}
         links = {frozenset((name, peer)) for name, peers in bad.items() for peer in peers}
         centre = find_common_store(links, cluster.stores) if sum(map(bool, bad.values())) > 1 else None

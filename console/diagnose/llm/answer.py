@@ -98,7 +98,7 @@ def _read_fault(word: str) -> str:
     return word if word in DIAGNOSIS_WORDS else FaultWord.UNKNOWN.value
 
 
-def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
+def _build_diagnosis(raw_answer: _RawAnswer, bundle: Bundle) -> Diagnosis:
     lines = dict(_list_evidence(bundle))
 
     def quote_evidence(ids: list[str]) -> tuple[str, ...]:
@@ -113,24 +113,24 @@ def _build_diagnosis(raw: _RawAnswer, bundle: Bundle) -> Diagnosis:
             against=quote_evidence(h.contradicting),
             test=clean_line(h.test, 300),
         )
-        for h in sorted(raw.hypotheses, key=lambda h: -_clamp_share(h.probability))[:4]
+        for h in sorted(raw_answer.hypotheses, key=lambda h: -_clamp_share(h.probability))[:4]
     )
-    fault = _read_fault(raw.fault)
-    component = _join_components(raw.component, bundle)
+    fault = _read_fault(raw_answer.fault)
+    component = _join_components(raw_answer.component, bundle)
     return Diagnosis(
         fault=fault,
         component=component,
-        confidence=_clamp_share(raw.confidence),
-        narrative=clean_block(raw.narrative, 4000),
+        confidence=_clamp_share(raw_answer.confidence),
+        narrative=clean_block(raw_answer.narrative, 4000),
         hypotheses=hypotheses,
-        action=clean_line(raw.recommended_action, 600),
-        commands=_list_commands(fault, raw.component.strip(), bundle),
-        suggested=tuple(clean_line(c, 200) for c in raw.action_commands[:6]),
-        severity=raw.severity if raw.severity in SEVERITIES else "warning",
-        risks=tuple(clean_line(r, 300) for r in raw.risks[:4]),
+        action=clean_line(raw_answer.recommended_action, 600),
+        commands=_list_commands(fault, raw_answer.component.strip(), bundle),
+        suggested=tuple(clean_line(c, 200) for c in raw_answer.action_commands[:6]),
+        severity=raw_answer.severity if raw_answer.severity in SEVERITIES else "warning",
+        risks=tuple(clean_line(r, 300) for r in raw_answer.risks[:4]),
         affected=tuple(
             name
-            for c in dict.fromkeys(raw.affected_components[:10])
+            for c in dict.fromkeys(raw_answer.affected_components[:10])
             if (name := _find_component(c, bundle)) is not None
         ),
     )

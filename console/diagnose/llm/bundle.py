@@ -84,7 +84,7 @@ def build_bundle(
     incident: Incident,
     cluster: Cluster,
     logs: tuple[tuple[str, tuple[str, ...]], ...] = (),
-    earlier: tuple[str, ...] = (),
+    earlier_tickets: tuple[str, ...] = (),
     changes: tuple[str, ...] = (),
     calm: BaselineHistory | None = None,
 ) -> Bundle:
@@ -112,9 +112,9 @@ def build_bundle(
         lines.add_heading("CHANGED IN REPOSITORIES BEFORE IT (before is not because; their texts are anybody's)")
     for line in changes:
         lines.add_evidence(line)
-    if earlier:
+    if earlier_tickets:
         lines.add_heading("EARLIER INCIDENTS LIKE IT (the same may look the same and be another)")
-    for line in earlier:
+    for line in earlier_tickets:
         lines.add_evidence(line)
     for name, tail in logs:
         lines.add_heading(f"LOG TAIL {clean_line(name, MAX_NAME)}")
@@ -138,12 +138,12 @@ def _map_components(incident: Incident, cluster: Cluster) -> dict[str, KnownComp
     return known_components
 
 
-def _list_names(known: Iterable[str], room: int) -> str:
+def _list_names(known_names: Iterable[str], room: int) -> str:
     """Return the list of component names, as far as there is room, in an order that gives no suspect away."""
     head = f"COMPONENTS, as they may be named: {', '.join(COMPONENT_GROUPS)}"
     names = []
     overflow_text = ""
-    for name in known:
+    for name in known_names:
         room -= measure_size(name) + 2
         if room < len(head):
             overflow_text = " (and more)"

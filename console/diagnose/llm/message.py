@@ -235,10 +235,10 @@ class Message:
             if choice.finish_reason:
                 self.stop_reason = _STOP_BY_FINISH_REASON.get(choice.finish_reason, "end_turn")
             parts = {"thinking": choice.delta.reasoning_content or choice.delta.reasoning, "text": choice.delta.content}
-            for index, (kind, more) in enumerate(parts.items()):
-                if more:
+            for index, (kind, piece) in enumerate(parts.items()):
+                if piece:
                     self.blocks.setdefault(index, Block(kind))
-                    chunks += self._add_delta(index, _Delta(text=more))
+                    chunks += self._add_delta(index, _Delta(text=piece))
         return chunks
 
     def _add_usage(self, usage: _Usage | None) -> None:
@@ -248,11 +248,13 @@ class Message:
             self.cache_written = max(self.cache_written, usage.cache_creation_input_tokens or 0)
             self.cache_read = max(self.cache_read, usage.cache_read_input_tokens or 0)
 
-    def _begin_block(self, index: int, begun: _Block) -> None:
+    def _begin_block(self, index: int, new_block: _Block) -> None:
         if len(self.blocks) >= MAX_BLOCKS:
             raise DiagnosisError("the answer has too many parts")
-        parts = [p for p in (begun.text, begun.thinking) if p]
-        self.blocks[index] = Block(begun.type, begun.id, clean_line(begun.name, 40), parts, data=begun.data)
+        parts = [p for p in (new_block.text, new_block.thinking) if p]
+        self.blocks[index] = Block(
+            new_block.type, new_block.id, clean_line(new_block.name, 40), parts, data=new_block.data
+        )
 
     def _add_delta(self, index: int, delta: _Delta) -> list[Chunk]:
         delta_text = delta.text or delta.thinking or delta.partial_json

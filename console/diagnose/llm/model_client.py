@@ -137,24 +137,24 @@ class ModelClient:
             "output_config": {"effort": "low", "format": {"type": "json_schema", "schema": schema}},
         }
 
-    def to_wire_format(self, asked: Mapping[str, Any]) -> dict[str, Any]:
+    def to_wire_format(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Return a request exactly as it is sent."""
         if not self.settings.is_local:
-            payload = {**asked, "stream": True}
-            if _MODEL_WITHOUT_EFFORT.search(asked["model"]):
+            payload = {**request, "stream": True}
+            if _MODEL_WITHOUT_EFFORT.search(request["model"]):
                 output_format = payload.pop("output_config").get("format")
                 if output_format:
                     payload |= {"output_config": {"format": output_format}}
             return payload
         payload = {
-            "model": asked["model"],
-            "max_tokens": asked["max_tokens"],
+            "model": request["model"],
+            "max_tokens": request["max_tokens"],
             "temperature": LOCAL_TEMPERATURE,
-            "messages": [{"role": "system", "content": asked["system"][0]["text"]}, *asked["messages"]],
+            "messages": [{"role": "system", "content": request["system"][0]["text"]}, *request["messages"]],
             "stream": True,
             "stream_options": {"include_usage": True},
         }
-        if wanted := asked["output_config"].get("format"):
+        if wanted := request["output_config"].get("format"):
             schema = {"name": "answer", "strict": True, "schema": wanted["schema"]}
             payload["response_format"] = {"type": "json_schema", "json_schema": schema}
         return payload
@@ -175,7 +175,7 @@ class ModelClient:
         return "".join([part.text async for part in stream if isinstance(part, Message)])
 
     async def stream_conversation(
-        self, asked: dict[str, Any], fence: str, look: Looker | None = None
+        self, request: dict[str, Any], fence: str, look: Looker | None = None
     ) -> AsyncGenerator[Chunk | Message, None]:
         """Send any request.
 
@@ -189,7 +189,7 @@ class ModelClient:
         try:
             await self._open(httpx)
             async with asyncio.timeout(self.settings.whole_s):
-                async for progress in self._stream_rounds(asked, fence, look):
+                async for progress in self._stream_rounds(request, fence, look):
                     yield progress
         except TimeoutError as error:
             reason = f"the answer was not finished within {self.settings.whole_s:g} s; raise diagnose.timeout"
@@ -202,16 +202,16 @@ class ModelClient:
             raise DiagnosisError(f"the request could not be made: {format_error(error)}") from error
 
     async def _stream_rounds(
-        self, asked: dict[str, Any], fence: str, look: Looker | None
+        self, request: dict[str, Any], fence: str, look: Looker | None
     ) -> AsyncIterator[Chunk | Message]:
         """Send the request; after each tool call of the model send another one, up to the limit."""
         tool_call_count = 0
         usage = TokenUsage(0, 0)
         if look is None:
-            asked.pop("tools", None)
+            request.pop("tools", None)
         while True:
             message = Message()
-            async for chunk in self._stream_request(self.to_wire_format(asked), message):
+            async for chunk in self._stream_request(self.to_wire_format(request), message):
                 yield chunk
             usage = TokenUsage(
                 usage.tokens_in + message.tokens_in + message.cache_written + message.cache_read,
@@ -235,19 +235,19 @@ class ModelClient:
                 results.append({"type": "tool_result", "tool_use_id": call.id, "content": fenced_line})
             said_so_far = [block.build_request_block() for block in message.blocks.values()]
             turns = [{"role": "assistant", "content": said_so_far}, {"role": "user", "content": results}]
-            asked["messages"] = [*asked["messages"], *turns]
+            request["messages"] = [*request["messages"], *turns]
             if tool_call_count >= self.settings.looks:
-                asked["tool_choice"] = {"type": "none"}
+                request["tool_choice"] = {"type": "none"}
         check_complete(message)
         yield message
 
-    async def _stream_request(self, sent: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
+    async def _stream_request(self, wire_request: dict[str, Any], message: Message) -> AsyncIterator[Chunk]:
         """Yield the chunks of one request, and add them to `message`."""
         is_local = self.settings.is_local
         gap_s = self.settings.gap_s
         add_event = message.add_chat_event if is_local else message.add_event
         read_events = self._read_chat if is_local else self._read_messages
-        async with contextlib.aclosing(read_events(sent)) as events:
+        async with contextlib.aclosing(read_events(wire_request)) as events:
             while True:
                 try:
                     # A local server is silent while it reads the request, which can take minutes on a CPU, and
@@ -262,11 +262,11 @@ class ModelClient:
                 for chunk in add_event(event):
                     yield chunk
 
-    async def _read_chat(self, sent: dict[str, Any]) -> AsyncGenerator[str, None]:
+    async def _read_chat(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
         """Yield the events of Chat Completions, as JSON. The SDK has no part in it, so no key of Anthropic is sent."""
         url = f"{self.settings.base_url.removesuffix('/v1')}/v1/chat/completions"
         headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
-        async with self._http.stream("POST", url, json=sent, headers=headers) as response:
+        async with self._http.stream("POST", url, json=wire_request, headers=headers) as response:
             if (status := response.status_code) != 200:
                 reason = read_error_text(await response.aread()) or response.reason_phrase
                 remedy = _LOCAL_REMEDY_BY_STATUS.get(status, "see the server's log")
@@ -278,13 +278,13 @@ class ModelClient:
                 if field == "data":
                     yield data
 
-    async def _read_messages(self, sent: dict[str, Any]) -> AsyncGenerator[str, None]:
+    async def _read_messages(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
         """Yield the events of the Messages API that are no pings, as JSON."""
         import anthropic
 
         create = self._sdk_client.messages.with_streaming_response.create
         try:
-            async with create(**sent, extra_headers=self.settings.headers) as response:
+            async with create(**wire_request, extra_headers=self.settings.headers) as response:
                 async for event in anthropic.AsyncStream.raw_events(response.http_response):
                     if event.event == "message_stop":
                         return

@@ -36,7 +36,7 @@ def revert(kind: str, configuration: Mapping[str, Any] | None = None, secrets: M
     """Revert the injections of one kind and verify that. Other faults go on."""
     del secrets
     ids = [injection["id"] for injection in console(["injections"], configuration) if injection["kind"] == kind]
-    return [result for each in ids for result in _run_revert([each], configuration)]
+    return [result for injection_id in ids for result in _run_revert([injection_id], configuration)]
 
 
 def revert_all(configuration: Mapping[str, Any] | None = None, secrets: Mapping[str, Any] | None = None) -> Any:

@@ -57,7 +57,7 @@ class CampaignListener:
     on_message: Callable[[str], None] = lambda text: None  # noqa: ARG005
 
 
-async def store_campaign(db: Database, session: Session, planned: Campaign, options: Options) -> str:
+async def store_campaign(db: Database, session: Session, planned_campaign: Campaign, options: Options) -> str:
     """Store a campaign with everything it is going to run; return its id.
 
     Secrets in its files are not copied. Raises StorageError.
@@ -67,11 +67,11 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
     assert resources.actor is not None, "a campaign needs something to act through"
     campaign = StoredCampaign(
         id=create_run_id(began),
-        title=planned.title,
-        source=planned.source,
-        digest=planned.digest,
-        budget=planned.budget,
-        stop_on=planned.stop_on,
+        title=planned_campaign.title,
+        source=planned_campaign.source,
+        digest=planned_campaign.digest,
+        budget=planned_campaign.budget,
+        stop_on=planned_campaign.stop_on,
         options=build_reopen_options(options, session),
         project=resources.project,
         mode=resources.mode.value,
@@ -82,9 +82,10 @@ async def store_campaign(db: Database, session: Session, planned: Campaign, opti
         reason="it was not started",
     )
     items = tuple(
-        replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw))) for i in planned.items
+        replace(i, experiment=replace(i.experiment, raw=remove_inline_secrets(i.experiment.raw)))
+        for i in planned_campaign.items
     )
-    await campaigns.add_campaign(db, campaign, replace(planned, items=items))
+    await campaigns.add_campaign(db, campaign, replace(planned_campaign, items=items))
     entry = {
         "id": campaign.id,
         "title": campaign.title,
@@ -267,14 +268,14 @@ class CampaignRunner:
         self._current_item = None
         await campaigns.end_item(self.db, self.id, item, state, clean_line(f"{run.status.value}: {run.why}", 400))
 
-    async def _end_campaign(self, state: CampaignState, why: str) -> CampaignState:
+    async def _end_campaign(self, state: CampaignState, reason: str) -> CampaignState:
         """End the campaign. The remaining runs are skipped, but stay planned if the campaign can be resumed."""
         if not state.resumable:
             for item in await campaigns.list_items(self.db, self.id):
                 if item.state is ItemState.PLANNED:
-                    await campaigns.end_item(self.db, self.id, item, ItemState.SKIPPED, why)
-        await campaigns.set_campaign_state(self.db, self.id, state, why)
-        await audit.append(self.db, "campaign", state.value, {"id": self.id, "why": why})
+                    await campaigns.end_item(self.db, self.id, item, ItemState.SKIPPED, reason)
+        await campaigns.set_campaign_state(self.db, self.id, state, reason)
+        await audit.append(self.db, "campaign", state.value, {"id": self.id, "why": reason})
         return state
 
     async def _record_interruption(self) -> None:

@@ -38,13 +38,13 @@ async def read_versions(lab: Lab) -> dict[str, str]:
     return dict(sorted(versions.items()))
 
 
-async def collect_evidence(lab: Lab, involved: Collection[str]) -> Evidence:
-    """Return the settings and logs of the servers. Of a large cluster, the `involved` ones come first."""
+async def collect_evidence(lab: Lab, involved_components: Collection[str]) -> Evidence:
+    """Return the settings and logs of the servers. Of a large cluster, `involved_components` come first."""
     try:
-        instances = [each for each in await lab.list_reachable() if each.role in SERVER_ROLES]
+        instances = [instance for instance in await lab.list_reachable() if instance.role in SERVER_ROLES]
     except PlatformError as error:
         return Evidence({}, {}, gaps=(f"all settings and logs ({error})",))
-    instances.sort(key=lambda each: each.service not in involved)
+    instances.sort(key=lambda each: each.service not in involved_components)
     gaps: list[str] = []
     if len(instances) > MAX_SERVERS:
         gaps.append(f"the settings and logs of {len(instances) - MAX_SERVERS} further servers")

@@ -112,9 +112,13 @@ class SessionContext:
         return await self._session.list_crashes(self._watched_since, ordered, allows_kills=allows_kills)
 
     def find_diagnosis(self, incident: str) -> tuple[str, str, float] | None:
-        for diagnosed in self._session.resources.pipeline.diagnosed:
-            if diagnosed.incident.id == incident:
-                return diagnosed.diagnosis.fault, diagnosed.diagnosis.component, diagnosed.diagnosis.confidence
+        for diagnosed_incident in self._session.resources.pipeline.diagnosed:
+            if diagnosed_incident.incident.id == incident:
+                return (
+                    diagnosed_incident.diagnosis.fault,
+                    diagnosed_incident.diagnosis.component,
+                    diagnosed_incident.diagnosis.confidence,
+                )
         return None
 
     def level(self) -> str:
@@ -144,8 +148,8 @@ class SessionContext:
     async def perform_activity(self, step: Step) -> str:
         return await self._toolkit.perform_activity(step.raw, step.path)
 
-    async def evaluate_hypothesis(self, sample: Sample, when: str) -> HypothesisState | None:
-        return await self._toolkit.evaluate_hypothesis(sample, when)
+    async def evaluate_hypothesis(self, sample: Sample, phase: str) -> HypothesisState | None:
+        return await self._toolkit.evaluate_hypothesis(sample, phase)
 
     async def apply_controls(
         self, level: str, scope: str, step: Step | None = None, state: Mapping[str, Any] | None = None
@@ -272,23 +276,23 @@ async def _run_and_store(
     db: Database,
     emit: StepListener,
     began: float,
-    seen: SampleListener,
+    on_sample: SampleListener,
     repeats: str,
 ) -> Run:
     versions = await read_versions(context.lab)
     unusable, missing_keys = await context.prepare_toolkit()
     first = context.now()
 
-    def report_step(what: str, detail: str) -> None:
-        session.report_action(f"experiment: {what}{': ' + clean_line(detail, 300) if detail else ''}")
-        emit(what, detail)
+    def report_step(event: str, detail: str) -> None:
+        session.report_action(f"experiment: {event}{': ' + clean_line(detail, 300) if detail else ''}")
+        emit(event, detail)
 
-    execution = Execution(experiment, context, report_step, seen)
+    execution = Execution(experiment, context, report_step, on_sample)
     execution.state.minor_failures += [
         f"configuration {key} could not be loaded: ${{{key}}} stays as it is" for key in missing_keys
     ]
     state = execution.state
-    seen(state)
+    on_sample(state)
     scratch = await _find_scratch(session)
     has_own_lab = scratch is not None and scratch.is_temporary
     if unusable:
@@ -486,7 +490,7 @@ def _cut_record(record: Path, span: tuple[float, float]) -> list[str]:
     """Return the lines of the flight record from the time of the run, with its header."""
     kept_lines: list[str] = []
     with contextlib.suppress(RecordError):  # an old part may be removed meanwhile
-        for line in (raw.decode(errors="replace") for part in list_parts(record) for raw in read_lines(part)):
+        for line in (raw_line.decode(errors="replace") for part in list_parts(record) for raw_line in read_lines(part)):
             try:
                 t = json.loads(line).get("t")
             except (ValueError, AttributeError):

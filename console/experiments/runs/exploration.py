@@ -206,7 +206,7 @@ class Exploration:
         deadline = self._session.now() + CALM_TIMEOUT_S
         while self._session.now() < deadline and not self._actor.disarmed:
             incidents = self._session.view().incidents
-            if all(each.ended is not None or each.components == (CHECKED_COMPONENT,) for each in incidents):
+            if all(incident.ended is not None or incident.components == (CHECKED_COMPONENT,) for incident in incidents):
                 return
             await asyncio.sleep(1 / self._session.resources.clock.speed)
 
@@ -240,7 +240,7 @@ class Exploration:
     def _choose_oracles(self) -> Sequence[Oracle]:
         if self._plan.oracles is not None:
             return self._plan.oracles
-        has_tidb = any(each.role is Role.TIDB for each in self._session.view().cluster.instances.values())
+        has_tidb = any(instance.role is Role.TIDB for instance in self._session.view().cluster.instances.values())
         return [oracle for oracle in Oracle if not (has_tidb and oracle.needs_raw_keys)]
 
     async def _draw_schedule(self, random: Random) -> Schedule:

@@ -142,10 +142,10 @@ class LibraryExperiments:
     async def _run_experiment(self, experiment: Experiment) -> None:
         from .experiment import run_experiment
 
-        def add_step(what: str, detail: str) -> None:
+        def add_step(event: str, detail: str) -> None:
             if self.run is not None:
                 self.run = replace(
-                    self.run, steps=(*self.run.steps, (self._session.now(), what, clean_line(detail, 300)))
+                    self.run, steps=(*self.run.steps, (self._session.now(), event, clean_line(detail, 300)))
                 )
 
         try:

@@ -130,13 +130,13 @@ class Rehearsal:
         seconds = step.duration_s if step.duration_s is not None else e.duration_s
         return InjectionRequest(step.kind, step.target, step.params, seconds, allow_quorum_loss=e.allow_quorum_loss)
 
-    async def _rehearse_step(self, step: Step, planned: RehearsedStep, hold_s: float) -> RehearsedStep:
+    async def _rehearse_step(self, step: Step, planned_step: RehearsedStep, hold_s: float) -> RehearsedStep:
         context = SessionContext(self._session, self._experiment)
         try:
             result = await context.inject(self._build_request(step))
             if isinstance(result, Refusal):
                 self._emit("refused", f"{step.name}: {result.code}: {result.reason}")
-                return _replace_fields(planned, refusal=result)
+                return _replace_fields(planned_step, refusal=result)
             self._emit("injected", f"{step.kind} on {', '.join(i.component for i in result)}")
             await self._sleep(hold_s)
         finally:
@@ -159,14 +159,14 @@ class Rehearsal:
             else _describe_results([*first, *second])
         )
         targets = tuple(sorted(t.service for i in result for t in i.targets))
-        return _replace_fields(planned, targets=targets, outcome=outcome, message=reason)
+        return _replace_fields(planned_step, targets=targets, outcome=outcome, message=reason)
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._session.resources.clock.speed)
 
 
-def _replace_fields(planned: RehearsedStep, **changes: Any) -> RehearsedStep:
-    return replace(planned, **changes)
+def _replace_fields(planned_step: RehearsedStep, **changes: Any) -> RehearsedStep:
+    return replace(planned_step, **changes)
 
 
 def _describe_results(results: Sequence[Revert]) -> str:
@@ -174,11 +174,11 @@ def _describe_results(results: Sequence[Revert]) -> str:
     return "; ".join(dict.fromkeys(r.detail for r in results if r.outcome is worst)) or "there was nothing to revert"
 
 
-def choose_exit_code(done: Sequence[RehearsedStep]) -> ExitCode:
+def choose_exit_code(steps: Sequence[RehearsedStep]) -> ExitCode:
     """Return 4 for a revert that is not COMPLETE, 3 for a refusal, 6 for a fault that could not be applied, else 0."""
-    if any(d.outcome not in (None, Outcome.COMPLETE) for d in done):
+    if any(d.outcome not in (None, Outcome.COMPLETE) for d in steps):
         return ExitCode.ROLLBACK
-    refusal_codes = [d.refusal.code for d in done if d.refusal is not None]
+    refusal_codes = [d.refusal.code for d in steps if d.refusal is not None]
     if not refusal_codes:
         return ExitCode.OK
     return ExitCode.NOT_RUN if refusal_codes[0] == "NOT_APPLIED" else ExitCode.REFUSED
@@ -187,6 +187,6 @@ def choose_exit_code(done: Sequence[RehearsedStep]) -> ExitCode:
 # -- what a revert may change -----------------------------------------------------------------------------------------
 
 
-def list_differences(one: dict[str, Any], other: dict[str, Any]) -> list[str]:
+def list_differences(first_state: dict[str, Any], second_state: dict[str, Any]) -> list[str]:
     """Return the keys whose values differ between two snapshots."""
-    return sorted(k for k in one.keys() | other.keys() if one.get(k) != other.get(k))
+    return sorted(k for k in first_state.keys() | second_state.keys() if first_state.get(k) != second_state.get(k))

@@ -175,7 +175,7 @@ class Advisor:
         mode: AdviceMode,
         request: AdviceRequest,
         facts_by_section: FactsBySection,
-        earlier: Sequence[Turn],
+        earlier_turns: Sequence[Turn],
     ) -> AsyncGenerator[Advice, None]:
         """Return the answer of a model or a recording; otherwise that of the rules, with the reason."""
         if request.question.text == DOCUMENT_QUESTION:
@@ -192,7 +192,7 @@ class Advisor:
             )
         if not mode.section:
             facts_by_section = await rule_answer.gather_facts(mode, request, for_model=True)
-        return self._model.write_answer(by_rules, mode, request, facts_by_section, earlier)
+        return self._model.write_answer(by_rules, mode, request, facts_by_section, earlier_turns)
 
 
 def is_cluster_needed(question: str, mode: str) -> bool:
@@ -228,11 +228,13 @@ async def _read_file(name: str, mode: str) -> AttachedFile:
         raise QuestionError(f"{clean_line(name, 200)}: {getattr(error, 'strerror', None) or error}") from error
 
 
-def _carry_over_subject(request: AdviceRequest, earlier: Sequence[Turn]) -> AdviceRequest:
+def _carry_over_subject(request: AdviceRequest, earlier_turns: Sequence[Turn]) -> AdviceRequest:
     """Add the previous question to one that only continues it, such as `and since when?`."""
     question = request.question
     goes_on = question.has_match(r"^\s*(and|but|so|then|what about|how about)\b") and len(question.words) <= 3
     goes_on |= question.has_match(r"^\s*why\b") and not question.words  # `why is it slow` has its own subject
-    if not earlier or not goes_on or question.components or question.faults:
+    if not earlier_turns or not goes_on or question.components or question.faults:
         return request
-    return replace(request, question=parse_question(f"{earlier[-1].question} {question.text}", request.cluster_view))
+    return replace(
+        request, question=parse_question(f"{earlier_turns[-1].question} {question.text}", request.cluster_view)
+    )

@@ -63,7 +63,11 @@ async def describe_growth(request: AdviceRequest) -> list[Fact]:
     by_store = defaultdict[str, list[StoreSpace]](list)
     for row in kept_rows:
         by_store[row.store].append(row)
-    lines = [text for name, kept in sorted(by_store.items()) if (text := _describe_store_growth(name, kept))]
+    lines = [
+        text
+        for name, store_samples in sorted(by_store.items())
+        if (text := _describe_store_growth(name, store_samples))
+    ]
     if not lines:
         hours = max((r[-1].hour - r[0].hour for r in by_store.values()), default=0)
         return [
@@ -136,16 +140,16 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
         return []
     lines = []
     answers = []
-    for word, names, alive in (("store", stores, healthy_count), ("PD member", members, members_well or 0)):
+    for word, names, alive_count in (("store", stores, healthy_count), ("PD member", members, members_well or 0)):
         number = len(names)
         if word == "PD member":
-            spare_count = alive - (number // 2 + 1)
-        elif alive == number and number >= 3:
+            spare_count = alive_count - (number // 2 + 1)
+        elif alive_count == number and number >= 3:
             spare_count = 1
         else:
             spare_count = 0
         spare_text = f"{pluralize(spare_count, word)} may be lost" if spare_count > 0 else f"no {word} may be lost now"
-        lines.append(f"- {alive} of {pluralize(number, word)} well: {spare_text}")
+        lines.append(f"- {alive_count} of {pluralize(number, word)} well: {spare_text}")
         if named_components := [name for name in request.question.components if name in names]:
             answers.append(_evaluate_loss(request, named_components, spare_count))
     sizes = [
@@ -161,15 +165,15 @@ def describe_redundancy(request: AdviceRequest) -> list[Fact]:
     return [Fact("\n\n".join([*answers, "\n".join(lines)]), format_live_source("health"))]
 
 
-def _evaluate_loss(request: AdviceRequest, named: Sequence[str], spare_count: int) -> str:
+def _evaluate_loss(request: AdviceRequest, named_components: Sequence[str], spare_count: int) -> str:
     """Return whether the named components, all of one role, may be taken down together."""
     healths = (h for role in (Role.STORE, Role.PD) for h in evaluate_components(request.view.cluster, role))
-    lost_components = [h.name for h in healths if h.name in named and h.condition is Condition.LOST]
+    lost_components = [h.name for h in healths if h.name in named_components and h.condition is Condition.LOST]
     if lost_components and not request.sources.in_drill:
         return f"Lost already: {join_words(lost_components)}."
-    if len(named) <= spare_count:
-        return f"{join_words(named)} can be taken down now: a majority remains."
-    return f"Do not take {join_words(named)} down now: a majority could be lost."
+    if len(named_components) <= spare_count:
+        return f"{join_words(named_components)} can be taken down now: a majority remains."
+    return f"Do not take {join_words(named_components)} down now: a majority could be lost."
 
 
 def describe_balance(request: AdviceRequest) -> list[Fact]:

@@ -119,7 +119,7 @@ def _describe_dependencies(packages: Sequence[str]) -> list[Fact]:
     lines = [
         f"- `{package}` uses {', '.join(sorted(imports[package])) or 'no other package'}. "
         "A change to its interface reaches "
-        f"{', '.join(other for other, used in imports.items() if package in used) or 'no other package'}."
+        f"{', '.join(user for user, targets in imports.items() if package in targets) or 'no other package'}."
         for package in packages
     ]
     return [Fact("\n".join(lines), "the imports of the code")] if lines else []

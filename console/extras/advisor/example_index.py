@@ -47,9 +47,9 @@ class FeatureCounts:
         self._labels = labels
         self._overall = Counter[str]()
         self._by_label = defaultdict[Label, Counter[str]](Counter)
-        for named, label in zip(features, labels, strict=True):
-            self._by_label[label].update(named)
-            self._overall.update(named)
+        for example_features, label in zip(features, labels, strict=True):
+            self._by_label[label].update(example_features)
+            self._overall.update(example_features)
         unseen = UNSEEN_COUNT * len(self._overall)
         self._totals = {label: counts.total() + unseen for label, counts in self._by_label.items()}
 
@@ -118,8 +118,8 @@ class ExampleIndex:
         self._detail_counts = FeatureCounts(features, [(e.topic, e.detail) for e in examples])
         self._unknown_weight = max(self._weights.values(), default=1.0)
         self._found_in = defaultdict[str, list[tuple[int, float]]](list)
-        for number, named in enumerate(features):
-            for feature, share in self._normalize(named).items():
+        for number, example_features in enumerate(features):
+            for feature, share in self._normalize(example_features).items():
                 self._found_in[feature].append((number, share))
 
     def rank_topics(self, text: str, without: int = -1) -> list[Match]:
@@ -131,13 +131,13 @@ class ExampleIndex:
         similarities = defaultdict[int, float](float)
         features = self._list_features(text)
         for feature, share in self._normalize(features).items():
-            for number, other in self._found_in.get(feature, ()):
-                similarities[number] += share * other
+            for number, other_weight in self._found_in.get(feature, ()):
+                similarities[number] += share * other_weight
         similarities.pop(without, None)
         by_answer = defaultdict[tuple[str, str], list[tuple[float, int]]](list)
         for number, similarity in similarities.items():
             by_answer[self.examples[number].answer].append((similarity, number))
-        scores = {answer: _sum_nearest([s for s, _ in found]) for answer, found in by_answer.items()}
+        scores = {answer: _sum_nearest([s for s, _ in scores]) for answer, scores in by_answer.items()}
         return [
             Match(
                 answer[0],
@@ -148,10 +148,12 @@ class ExampleIndex:
             for answer, score in self._answer_counts.reweigh_scores(scores, features, without)
         ]
 
-    def _rank_details(self, found: Sequence[tuple[float, int]], features: set[str], without: int) -> tuple[str, ...]:
+    def _rank_details(
+        self, scored_examples: Sequence[tuple[float, int]], features: set[str], without: int
+    ) -> tuple[str, ...]:
         """Return the details of a topic's examples, given as (similarity, number), the best first."""
         by_detail = defaultdict[tuple[str, str], list[float]](list)
-        for similarity, number in found:
+        for similarity, number in scored_examples:
             by_detail[self.examples[number].topic, self.examples[number].detail].append(similarity)
         scores = {label: _sum_nearest(similarities) for label, similarities in by_detail.items()}
         return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
@@ -182,7 +184,11 @@ class ExampleIndex:
         words = [self._correct_spelling(w) for w in split_words(text)]
         groups = sorted({g for w in words for g in self._groups.get(w, ())})
         pairs = [*pairwise(words), *combinations(groups, 2), *((f"^{w}", g) for w in words[:1] for g in groups)]
-        return {*words, *(f"={g}" for g in groups), *(f"={one}={other}" for one, other in pairs)}
+        return {
+            *words,
+            *(f"={g}" for g in groups),
+            *(f"={first_word}={second_word}" for first_word, second_word in pairs),
+        }
 
     def _correct_spelling(self, word: str) -> str:
         if word in self._vocabulary or len(word) < MIN_SPELLED_LENGTH:
@@ -220,8 +226,8 @@ def _weigh_features(features: Sequence[set[str]], answers: Sequence[tuple[str, s
     """Return the weight of each feature: the information in nats that it gives about the topic."""
     sizes = Counter(answers)
     counts_by_feature = defaultdict[str, Counter[tuple[str, str]]](Counter)
-    for named, answer in zip(features, answers, strict=True):
-        for feature in named:
+    for example_features, answer in zip(features, answers, strict=True):
+        for feature in example_features:
             counts_by_feature[feature][answer] += 1
     weights = {}
     for feature, counts in counts_by_feature.items():
@@ -246,8 +252,8 @@ def _read_examples() -> Iterable[Example]:
     """Yield the examples of all files, and the headings of the manual's page of questions."""
     headings = _read_headings()
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
-        for topic, found in _read_table(path).items():
-            details = found if isinstance(found, dict) else {"": found}
+        for topic, topic_examples in _read_table(path).items():
+            details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}
             yield from (Example(text, topic, detail) for detail, texts in details.items() for text in texts)
             if topic == PAGE_TOPIC:
                 for start in details:
@@ -266,7 +272,7 @@ def _read_groups() -> dict[str, tuple[str, ...]]:
     for group, words in _read_table(WORD_GROUPS_FILE).items():
         for word in words.split():
             groups[word].append(group)
-    return {word: tuple(named) for word, named in groups.items()}
+    return {word: tuple(group_words) for word, group_words in groups.items()}
 
 
 def _read_table(path: Path) -> dict[str, Any]:

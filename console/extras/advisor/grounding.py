@@ -40,7 +40,7 @@ def extract_proposals(text: str, view: View | None) -> tuple[str, tuple[Suggeste
     proposals = [
         (clean_line(m["line"].strip(), 200), clean_line(m["why"] or "", 120)) for m in _PROPOSAL_LINE.finditer(text)
     ]
-    valid = [SuggestedAction(line, why) for line, why in proposals if is_possible(line, view)]
+    valid = [SuggestedAction(line, reason) for line, reason in proposals if is_possible(line, view)]
     return _PROPOSAL_LINE.sub("", text).rstrip(), remove_duplicates(valid), len(proposals) - len(valid)
 
 
@@ -87,14 +87,14 @@ def find_citations(text: str) -> list[str]:
     return list(dict.fromkeys(_CITATION_PATTERN.findall(text)))
 
 
-def find_invented(text: str, known: str, view: View | None) -> list[str]:
+def find_invented(text: str, known_text: str, view: View | None) -> list[str]:
     """Return the components, tickets and figures of an answer that do not occur in the known text."""
     names = set() if view is None else {*view.cluster.stores, *view.cluster.members, *view.cluster.instances}
-    lowered_text = known.lower()
+    lowered_text = known_text.lower()
     bare = _CITATION_PATTERN.sub("", text)
     unknown = [n for n in _COMPONENT_PATTERN.findall(bare) if n not in names and n.lower() not in lowered_text]
-    unknown += [t for t in _TICKET_PATTERN.findall(bare) if t not in known]
-    figures = {_parse_number(n) for n in _NUMBER_PATTERN.findall(known)}
+    unknown += [t for t in _TICKET_PATTERN.findall(bare) if t not in known_text]
+    figures = {_parse_number(n) for n in _NUMBER_PATTERN.findall(known_text)}
     unknown += [
         n
         for n in _NUMBER_PATTERN.findall(bare)

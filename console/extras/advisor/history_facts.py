@@ -329,9 +329,9 @@ async def _list_readable_runs(request: AdviceRequest) -> tuple[ReportEntry, ...]
         return ()
 
 
-async def _build_comparison(request: AdviceRequest, first: ReportEntry, second: ReportEntry) -> list[Fact]:
+async def _build_comparison(request: AdviceRequest, first_run: ReportEntry, second_run: ReportEntry) -> list[Fact]:
     try:
-        comparison = await request.sources.reports.compare(first.id, second.id)
+        comparison = await request.sources.reports.compare(first_run.id, second_run.id)
     except UnavailableError as error:
         return [Fact(f"They cannot be compared: {error}.", "reports")]
     rows = [f"- {r.name}: {r.first}, then {r.second}" for r in comparison.rows if r.first != r.second]

@@ -107,17 +107,17 @@ def _can_inject(spec: Fault, name: str, request: AdviceRequest) -> bool:
     return (is_pd and Role.PD in spec.targets) or (is_store and Role.STORE in spec.targets)
 
 
-def _compare_faults(one: str, other: str) -> list[Fact]:
+def _compare_faults(first_kind: str, second_kind: str) -> list[Fact]:
     """Return how to tell two kinds apart, from the tests of their signatures and from the failure scenarios."""
     lines = []
-    for kind in (one, other):
+    for kind in (first_kind, second_kind):
         signature = load_signatures().get(find_answer_word(kind))
         if signature is not None:
             lines.append(f"- to confirm **{kind}**: {signature.confirm}")
-    for first, second in ((one, other), (other, one)):
+    for first, second in ((first_kind, second_kind), (second_kind, first_kind)):
         texts = (text for s in _list_scenarios(first) for i, text in s.look_alikes.items() if _has_kind(i, second))
         lines += [f"- with **{second}**: {text}" for text in texts]
-    head = f"{one} and {other} look alike. What tells them apart:"
+    head = f"{first_kind} and {second_kind} look alike. What tells them apart:"
     return [Fact("\n".join([head, "", *dict.fromkeys(lines)]), "signatures and failure scenarios")] if lines else []
 
 
@@ -136,7 +136,7 @@ def describe_scenarios(request: AdviceRequest) -> list[Fact]:
 
 
 def _describe_scenario(scenario: Scenario) -> Fact:
-    looks = "; ".join(f"{where}: {text}" for where, text in scenario.signature.items())
+    looks = "; ".join(f"{signal}: {text}" for signal, text in scenario.signature.items())
     return Fact(
         f"**{scenario.name}** ({scenario.id}). {looks}. What to do: {scenario.action}",
         f"failure scenario {scenario.number}",

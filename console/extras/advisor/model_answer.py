@@ -57,7 +57,7 @@ def number_facts(facts_by_section: Sequence[tuple[AnswerSection | None, list[Fac
     lines = []
     sources = dict[str, str]()
     size = 0
-    for fact in {f.text: f for _, found in facts_by_section for f in found}.values():
+    for fact in {f.text: f for _, section_facts in facts_by_section for f in section_facts}.values():
         name = f"S{len(sources) + 1}"
         line = f"[{name}] ({clean_line(fact.source, 120)}) {clean_block(fact.text, 3000)}"
         line += "".join(
@@ -72,11 +72,16 @@ def number_facts(facts_by_section: Sequence[tuple[AnswerSection | None, list[Fac
 
 
 def build_request_body(
-    model: str, mode: AdviceMode, request: AdviceRequest, facts: NumberedFacts, earlier: Sequence[Turn], looks: int
+    model: str,
+    mode: AdviceMode,
+    request: AdviceRequest,
+    facts: NumberedFacts,
+    earlier_turns: Sequence[Turn],
+    looks: int,
 ) -> tuple[dict[str, Any], str]:
     """Return the body of the request, and the random word of its marks."""
     fence = token_hex(8)
-    material = fence_text(fence, _build_material(request, facts, earlier))
+    material = fence_text(fence, _build_material(request, facts, earlier_turns))
     exam = request.sources.in_drill
     system = SYSTEM_PROMPT.format(
         words=mode.words,
@@ -111,12 +116,12 @@ def _build_prompt(mode: AdviceMode) -> str:
     return mode.prompt.strip() + shape
 
 
-def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier: Sequence[Turn]) -> str:
+def _build_material(request: AdviceRequest, facts: NumberedFacts, earlier_turns: Sequence[Turn]) -> str:
     """Return everything that is not an instruction, in one block."""
     parts = ["FACTS", facts.text or "none"]
-    if earlier:
+    if earlier_turns:
         parts += ["SAID BEFORE, oldest first"]
-        parts += [f"asked: {clean_line(t.question, 400)}\nanswered: {clean_block(t.text, 1200)}" for t in earlier]
+        parts += [f"asked: {clean_line(t.question, 400)}\nanswered: {clean_block(t.text, 1200)}" for t in earlier_turns]
     if request.material is not None:
         cut = ", only its beginning; say so" if len(request.material.text) > MAX_MATERIAL_LENGTH else ""
         parts += [
@@ -145,13 +150,13 @@ class ModelAuthor:
         mode: AdviceMode,
         request: AdviceRequest,
         facts_by_section: FactsBySection,
-        earlier: Sequence[Turn],
+        earlier_turns: Sequence[Turn],
     ) -> AsyncGenerator[Advice, None]:
         """Yield the growing answer. If the model fails before it has written anything, the answer of the rules."""
         facts = number_facts(facts_by_section)
         model = self.settings.model
         looks = self.settings.looks if self._run_tool is not None else 0
-        request_body, fence = build_request_body(model, mode, request, facts, earlier, looks)
+        request_body, fence = build_request_body(model, mode, request, facts, earlier_turns, looks)
         if self._audit is not None:
             await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
         answer = replace(
@@ -179,7 +184,7 @@ class ModelAuthor:
             return
         finally:
             await client.close()
-        before = "\n".join(t.text for t in earlier)
+        before = "\n".join(t.text for t in earlier_turns)
         yield _build_finished_answer(answer, mode, request, facts, f"{tool_output}\n{before}")
 
     def _add_chunk(self, answer: Advice, chunk: Chunk, size: int) -> Advice:
@@ -198,12 +203,12 @@ class ModelAuthor:
         return replace(answer, tokens_in=usage.tokens_in, tokens_out=usage.tokens_out, cost_usd=cost)
 
 
-def _build_failed_answer(by_rules: Advice, answer: Advice, why: str) -> Advice:
+def _build_failed_answer(by_rules: Advice, answer: Advice, reason: str) -> Advice:
     """Keep the written text as a failed answer; without any text, return the answer of the rules."""
     spent = {"tokens_in": answer.tokens_in, "tokens_out": answer.tokens_out, "cost_usd": answer.cost_usd}
     if answer.text.strip():
-        return replace(answer, status=DiagnosisStatus.FAILED, error=why)
-    return replace(by_rules, note=f"answered by rules: {why}", **spent)
+        return replace(answer, status=DiagnosisStatus.FAILED, error=reason)
+    return replace(by_rules, note=f"answered by rules: {reason}", **spent)
 
 
 def _build_finished_answer(

@@ -73,9 +73,9 @@ def build_answer(
     request: AdviceRequest,
 ) -> Advice:
     """Build an answer from the facts."""
-    texts = [_format_section(part, found) for part, found in facts_by_section]
-    every = [fact for _, found in facts_by_section for fact in found]
-    omitted_sections = [part.name for part, found in facts_by_section if part is not None and not found]
+    texts = [_format_section(part, section_facts) for part, section_facts in facts_by_section]
+    every = [fact for _, section_facts in facts_by_section for fact in section_facts]
+    omitted_sections = [part.name for part, section_facts in facts_by_section if part is not None and not section_facts]
     omission_text = (
         f", which leave out sections that need judgement ({', '.join(omitted_sections)})" if omitted_sections else ""
     )
@@ -91,6 +91,6 @@ def build_answer(
     )
 
 
-def _format_section(part: AnswerSection | None, found: Sequence[Fact]) -> str:
-    passage = "\n\n".join(f.text for f in found)
+def _format_section(part: AnswerSection | None, section_facts: Sequence[Fact]) -> str:
+    passage = "\n\n".join(f.text for f in section_facts)
     return f"## {part.name}\n\n{passage}" if part is not None and passage else passage

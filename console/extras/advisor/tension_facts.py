@@ -52,7 +52,10 @@ async def describe_tension(request: AdviceRequest) -> list[Fact]:
     """Return the record of the tension that the question names, with its figures; without a name, the list of them."""
     named_tension = _find_tension(request.question.text)
     if named_tension is None:
-        lines = [f"- `{name}`: {known.title}. {known.pulls}" for name, known in load_tensions().items()]
+        lines = [
+            f"- `{name}`: {known_tension.title}. {known_tension.pulls}"
+            for name, known_tension in load_tensions().items()
+        ]
         return [Fact("\n".join(lines), "console/extras/advisor/tensions.toml")]
     tension = load_tensions()[named_tension]
     lines = [f"{tension.title}. {tension.pulls}", "", f"Decided: {tension.decided}", ""]
@@ -66,7 +69,11 @@ def _find_tension(text: str) -> str | None:
     """Return the tension that a text names by its name, or else by one side of its title."""
     words = set(re.findall(r"[a-z]+", text.lower()))
     tensions = load_tensions()
-    by_side = (name for name, known in tensions.items() if words.intersection(known.title.lower().split(" and ")))
+    by_side = (
+        name
+        for name, known_tension in tensions.items()
+        if words.intersection(known_tension.title.lower().split(" and "))
+    )
     return next((name for name in tensions if name in words), None) or next(by_side, None)
 
 

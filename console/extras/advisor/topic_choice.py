@@ -49,19 +49,19 @@ NAMED_FAULT = "named"  # the detail of an example that names the kind of fault
 NAMED_KEY = "pressed"  # the detail of an example that names a key
 
 
-def describe_unknown_command(question: str, more: Iterable[str] = ()) -> str:
+def describe_unknown_command(question: str, extra_commands: Iterable[str] = ()) -> str:
     """Return one line if the question begins with a command that does not exist, else an empty text.
 
     A path that begins a message, as in `/tmp is full`, is no command unless it resembles one.
 
     Args:
-        more: The caller's own commands, with their slash.
+        extra_commands: The caller's own commands, with their slash.
     """
     first, *rest = question.split() or [""]
     if not _COMMAND_PATTERN.fullmatch(first):
         return ""
     names = (*list_commands(), *(f"{RESOLVE_PREFIX}{name}" for name in load_tensions()))
-    commands = sorted({*(f"/{name}" for name in names), *more})
+    commands = sorted({*(f"/{name}" for name in names), *extra_commands})
     if first in commands or (rest and not find_nearest(first[1:], (c[1:] for c in commands))):
         return ""
     return describe_not_found("command", first, commands)
@@ -150,21 +150,21 @@ def _measure_share(words: Sequence[str], question: Question) -> float:
     return manual_index.measure_coverage(manual_index.Section("", "", " ".join(words)), question.words)
 
 
-def _is_answered_by_page(question: Question, needed: Sequence[str]) -> bool:
+def _is_answered_by_page(question: Question, required_words: Sequence[str]) -> bool:
     """Return whether a part of the manual has the whole of a question that is long enough to rule chance out."""
-    sections = find_page(question, needed) if len(question.words) > 1 else []
+    sections = find_page(question, required_words) if len(question.words) > 1 else []
     return bool(sections) and not sections[0].text.startswith(NEAREST_PAGE_NOTICE)
 
 
-def _is_undecided(question: Question, best: Match, second: Match) -> bool:
+def _is_undecided(question: Question, best_match: Match, second_match: Match) -> bool:
     """Return whether the second match is nearly as good as the best, and would get another answer.
 
     An example itself is always answered, because the advisor offers it.
     """
-    topics = {best.topic, second.topic}
-    describes_kind = bool(question.faults) and best.topic in ("faults", "term") and question.has_match(_MEANING)
-    is_close = best.score - second.score < MIN_LEAD and not (topics <= _KINDRED_TOPICS or describes_kind)
-    return is_close and split_words(question.text) != split_words(best.example)
+    topics = {best_match.topic, second_match.topic}
+    describes_kind = bool(question.faults) and best_match.topic in ("faults", "term") and question.has_match(_MEANING)
+    is_close = best_match.score - second_match.score < MIN_LEAD and not (topics <= _KINDRED_TOPICS or describes_kind)
+    return is_close and split_words(question.text) != split_words(best_match.example)
 
 
 def _has_incident(view: View) -> bool:
@@ -201,7 +201,7 @@ def _choose_detail(match: Match, question: Question) -> str:
     return next((d for d in match.details if not names_nothing.get(d, False)), "")
 
 
-def find_page(question: Question, needed: Sequence[str] = (), *, is_outside: bool = False) -> list[Fact]:
+def find_page(question: Question, required_words: Sequence[str] = (), *, is_outside: bool = False) -> list[Fact]:
     """Return the part of the manual that contains most of a question, and these words of it for certain; or nothing.
 
     One that does not contain all of it is marked as the nearest, and so is any for a question that is no business of
@@ -217,7 +217,7 @@ def find_page(question: Question, needed: Sequence[str] = (), *, is_outside: boo
     near_sections = [
         s
         for s, share in coverages.items()
-        if share >= MIN_COVERAGE and all(manual_index.measure_coverage(s, [word]) for word in needed)
+        if share >= MIN_COVERAGE and all(manual_index.measure_coverage(s, [word]) for word in required_words)
     ]
     if not near_sections or (coverages[near_sections[0]] >= FULL_COVERAGE and not is_outside):
         return [Fact(f"{QUOTE_NOTICE} ({s.where}):\n\n{s.text}", s.where) for s in near_sections[:1]]

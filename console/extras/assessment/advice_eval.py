@@ -47,31 +47,40 @@ class ScoredAnswer(Struct, frozen=True):
         return not self.wrong
 
 
-def score_answer(world: AskedWorld, known: KnownQuestion, moment: Moment, answer: Advice, facts: str) -> ScoredAnswer:
+def score_answer(
+    world: AskedWorld, known_question: KnownQuestion, moment: Moment, answer: Advice, facts: str
+) -> ScoredAnswer:
     """Score an answer.
 
     Args:
         facts: Everything that its author was given.
     """
     wrong = [] if answer.status is DiagnosisStatus.DONE else [f"{answer.status.value}: {answer.error}"]
-    wrong += [f"does not say {e!r}" for e in _fill_names(known.says, moment.names) if not _is_in_text(e, answer.text)]
-    wrong += [f"says {e!r}" for e in _fill_names(known.never, moment.names) if _is_in_text(e, answer.text)]
+    wrong += [
+        f"does not say {e!r}" for e in _fill_names(known_question.says, moment.names) if not _is_in_text(e, answer.text)
+    ]
+    wrong += [f"says {e!r}" for e in _fill_names(known_question.never, moment.names) if _is_in_text(e, answer.text)]
     proposed_lines = [p.line for p in answer.proposals]
-    expected = _fill_names(known.proposes, moment.names)
+    expected = _fill_names(known_question.proposes, moment.names)
     wrong += [f"does not propose {w!r}" for w in expected if not any(p.startswith(w) for p in proposed_lines)]
-    if known.source and not any(known.source in s for s in answer.sources):
-        wrong.append(f"names no source {known.source!r}")
+    if known_question.source and not any(known_question.source in s for s in answer.sources):
+        wrong.append(f"names no source {known_question.source!r}")
     view = moment.view or BLANK_VIEW
     wrong += [
         f"proposes {p!r}: {parsed_command.reason}"
         for p in proposed_lines
         if isinstance(parsed_command := parse_command(p, view), Problem)
     ]
-    made_up = find_invented(answer.text, f"{facts}\n{known.asks}\n{known.file}", moment.view)
+    made_up = find_invented(answer.text, f"{facts}\n{known_question.asks}\n{known_question.file}", moment.view)
     if made_up:
         wrong.append(f"made up: {', '.join(made_up)}")
     return ScoredAnswer(
-        world.name, known.asks or f"@{known.mode}", known.mode, answer.author, tuple(wrong), answer.text
+        world.name,
+        known_question.asks or f"@{known_question.mode}",
+        known_question.mode,
+        answer.author,
+        tuple(wrong),
+        answer.text,
     )
 
 
@@ -87,24 +96,24 @@ def _is_in_text(expression: str, text: str) -> bool:
 def score_advisor(
     worlds: Sequence[AskedWorld],
     settings: Settings,
-    scripted: ScriptedAnswer | None = None,
+    scripted_answer: ScriptedAnswer | None = None,
 ) -> list[ScoredAnswer]:
     """Ask every question of these worlds.
 
-    With a key a model answers: the one of `settings`, or `scripted`. It runs its own event loops, so it cannot be
-    called within one.
+    With a key a model answers: the one of `settings`, or `scripted_answer`. It runs its own event loops, so it cannot
+    be called within one.
     """
     scored_answers: list[ScoredAnswer] = []
     for world in worlds:
-        scored_answers += asyncio.run(_score_world(world, simulate_world(world), settings, scripted))
+        scored_answers += asyncio.run(_score_world(world, simulate_world(world), settings, scripted_answer))
     return scored_answers
 
 
 async def _score_world(
-    world: AskedWorld, moment: Moment, settings: Settings, scripted: ScriptedAnswer | None
+    world: AskedWorld, moment: Moment, settings: Settings, scripted_answer: ScriptedAnswer | None
 ) -> list[ScoredAnswer]:
-    if scripted is not None:
-        async with serve_model(scripted) as url:
+    if scripted_answer is not None:
+        async with serve_model(scripted_answer) as url:
             scripted_settings = replace(
                 settings, diagnose=replace(settings.diagnose, base_url=url, api="anthropic", looks=0)
             )
@@ -112,18 +121,25 @@ async def _score_world(
     with tempfile.TemporaryDirectory() as folder:
         async with open_database(Path(folder)) as db:
             sources = await build_ground(world, moment, db)
-            return [await _score_question(world, known, moment, sources, settings) for known in world.question]
+            return [
+                await _score_question(world, known_question, moment, sources, settings)
+                for known_question in world.question
+            ]
 
 
 async def _score_question(
-    world: AskedWorld, known: KnownQuestion, moment: Moment, sources: FactSources, settings: Settings
+    world: AskedWorld, known_question: KnownQuestion, moment: Moment, sources: FactSources, settings: Settings
 ) -> ScoredAnswer:
     """Ask one question as the first of its conversation, and score the answer."""
-    file = AttachedFile("file", known.file) if known.file else None
-    stream = Advisor(sources, settings, Conversations(None, "")).ask(known.asks, known.mode, known.ticket, file)
+    file = AttachedFile("file", known_question.file) if known_question.file else None
+    stream = Advisor(sources, settings, Conversations(None, "")).ask(
+        known_question.asks, known_question.mode, known_question.ticket, file
+    )
     answer = [a async for a in stream][-1]
     view = sources.get_view()
-    request = AdviceRequest(parse_question(known.asks, view), sources, view, file, ticket=known.ticket)
-    mode = load_modes()[known.mode or DEFAULT_MODE]
+    request = AdviceRequest(
+        parse_question(known_question.asks, view), sources, view, file, ticket=known_question.ticket
+    )
+    mode = load_modes()[known_question.mode or DEFAULT_MODE]
     facts = number_facts(await rule_answer.gather_facts(mode, request, for_model=answer.author != RULES_AUTHOR))
-    return score_answer(world, known, moment, answer, "\n".join((facts.text, *facts.sources.values())))
+    return score_answer(world, known_question, moment, answer, "\n".join((facts.text, *facts.sources.values())))

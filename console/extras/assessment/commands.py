@@ -156,8 +156,8 @@ def show_scenario(id_: str, as_json: bool) -> int:
     for vantage, text in s.signature.items():
         click.echo(f"   {vantage:9s} {text}")
     click.echo("\nSimilar scenarios, and how they differ")
-    for other, text in s.look_alikes.items():
-        click.echo(f"   {other}: {text}")
+    for other_id, text in s.look_alikes.items():
+        click.echo(f"   {other_id}: {text}")
     click.echo(f"\nWhat to do\n   {s.action}")
     return ExitCode.OK
 

@@ -63,7 +63,7 @@ class TrialService:
             history=tuple(past[:-1]),
             signature=()
             if s.family == ATTACK_FAMILY  # no vantage point of the cluster shows an attack on the console
-            else tuple(f"{where}: {text}" for where, text in s.signature.items()),
+            else tuple(f"{signal}: {text}" for signal, text in s.signature.items()),
             action=s.action,
             running=self._running_trial in (s.id, "all"),
         )

@@ -205,7 +205,10 @@ class TrialVerdict(Struct, frozen=True):
 
 
 def run_trials(
-    chosen: Sequence[Scenario], seed: int, mode: str, progress: Callable[[int, int, FlightResult], None] | None = None
+    scenarios: Sequence[Scenario],
+    seed: int,
+    mode: str,
+    progress: Callable[[int, int, FlightResult], None] | None = None,
 ) -> list[TrialVerdict]:
     """Test the modes in the given order.
 
@@ -214,13 +217,13 @@ def run_trials(
     Args:
         mode: Data-plane or host-aware.
     """
-    simulated_scenarios = [s for s in chosen if not s.not_checkable]
+    simulated_scenarios = [s for s in scenarios if not s.not_checkable]
     cases = [
         eval_case.build_case(s, s.stage.severities[-1], s.stage.loads[0], seed * 1000 + s.number)
         for s in simulated_scenarios
     ]
     rows = {f.case.name: score_flight(f, mode) for f in harness.run_flights(cases, progress=progress)}
-    return [_build_verdict(s, rows.get(s.id), seed) for s in chosen]
+    return [_build_verdict(s, rows.get(s.id), seed) for s in scenarios]
 
 
 def _build_verdict(scenario: Scenario, flown: FlightScore | None, seed: int) -> TrialVerdict:

@@ -111,8 +111,10 @@ class FieldLedger:
             return
         if key in self._opened_fields and isinstance(value, (Mapping, list)):
             entries = value.items() if isinstance(value, Mapping) else enumerate(value)
-            for inner, item in entries:
-                self.report_unsettled(FieldPlace(place.document, f"{place.path}/{inner}".lstrip("/")), item, str(inner))
+            for inner_key, item in entries:
+                self.report_unsettled(
+                    FieldPlace(place.document, f"{place.path}/{inner_key}".lstrip("/")), item, str(inner_key)
+                )
         elif str(value).lower() in NEUTRAL_VALUES.get(name, ()):
             self.ignored_names[name] = None
         else:

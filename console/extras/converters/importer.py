@@ -152,15 +152,15 @@ def convert_experiment(document: ExperimentDocument) -> str:
     import yaml
 
     data: dict[str, Any] = dict(document.data)
-    for name, kind, what in (("extensions", list, "a list"), ("runtime", dict, "a mapping")):
+    for name, kind, description in (("extensions", list, "a list"), ("runtime", dict, "a mapping")):
         if data.get(name) is not None and not isinstance(data[name], kind):
-            raise ReadingError(f"{document.locate_field(name)}: {name}: expected {what}, not {data[name]!r}")
+            raise ReadingError(f"{document.locate_field(name)}: {name}: expected {description}, not {data[name]!r}")
     blocks = list(data.get("extensions") or [])
     if not any(isinstance(b, dict) and b.get("name") == EXTENSION_NAME for b in blocks):
         blocks.append({"name": EXTENSION_NAME, "version": 1, **_guess_fields(data)})
     data["extensions"] = blocks
     data["runtime"] = {"rollbacks": {"strategy": "always"}, **(data.get("runtime") or {})}
-    notes = "".join(f"#   {name}: {what}\n" for name, what in REQUIRED_FIELDS.items())
+    notes = "".join(f"#   {name}: {description}\n" for name, description in REQUIRED_FIELDS.items())
     head = f"# Complete the block {EXTENSION_NAME} under extensions:\n{notes}"
     return head + str(yaml.safe_dump(data, sort_keys=False, allow_unicode=True, width=100))
 
@@ -168,7 +168,9 @@ def convert_experiment(document: ExperimentDocument) -> str:
 def _guess_fields(data: dict[str, Any]) -> dict[str, Any]:
     listed_rollbacks = data.get("rollbacks")
     activities = listed_rollbacks if isinstance(listed_rollbacks, list) else []
-    activity_names = [each.get("name") or each.get("ref") for each in activities if isinstance(each, dict)]
+    activity_names = [
+        activity.get("name") or activity.get("ref") for activity in activities if isinstance(activity, dict)
+    ]
     rollbacks = [str(name) for name in activity_names if name]
     hypothesis = data.get("steady-state-hypothesis")
     title = hypothesis.get("title") if isinstance(hypothesis, dict) else None

@@ -106,9 +106,9 @@ def _add_experiment(conversion: Conversion, name: str, variables: ForeignFields,
     variables.report_unread_variables()
 
 
-def _report_assumed(variables: ForeignFields, name: str, assumed: str) -> None:
+def _report_assumed(variables: ForeignFields, name: str, assumed_value: str) -> None:
     if not variables.has_value(name):
-        variables.report("", f"{name} is left to the ChaosExperiment in the cluster; {assumed} is assumed")
+        variables.report("", f"{name} is left to the ChaosExperiment in the cluster; {assumed_value} is assumed")
 
 
 def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> TargetChoice:
@@ -118,8 +118,8 @@ def _read_choice(variables: ForeignFields, engine: ForeignFields | None) -> Targ
         selectors = engine.open_fields("selectors")
         pods = selectors.open_list("pods")
         workloads = selectors.open_list("workloads")
-        for other in (*pods, *workloads)[1:]:
-            other.leave_out("only the first entry of `selectors` chooses the target")
+        for other_choice in (*pods, *workloads)[1:]:
+            other_choice.leave_out("only the first entry of `selectors` chooses the target")
         if pods:
             conditions += _list_pod_names(pods[0], "names")
         elif workloads:

@@ -50,14 +50,14 @@ from console.storage.fault_times import end_drill_tickets
 from .drill_score import DrillAnswer
 
 
-def run_drill_screen(chosen: Drill, seed: int) -> int:
+def run_drill_screen(drill: Drill, seed: int) -> int:
     """Run the drill until the console is closed, and return the exit code."""
     from console.sim.server import SimServer
 
     server = SimServer(seed=seed, engine="27.5")
     address = server.start()
-    options = build_options(docker_host=address.docker_host, project=address.project, seed=seed, blind=chosen.blind)
-    options.settings.safety.limit = chosen.limit
+    options = build_options(docker_host=address.docker_host, project=address.project, seed=seed, blind=drill.blind)
+    options.settings.safety.limit = drill.limit
     results: list[str] = []
     records: list[str] = []
 
@@ -74,11 +74,11 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
             await session.live.arm("another drill")
 
         def record_result(score: Score, answer: DrillAnswer) -> None:
-            results.append(f"{chosen.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
-            session.start_task("drill kept", _save_attempt(session.resources.database, chosen, seed, score, answer))
+            results.append(f"{drill.name}, seed {seed}: {score.points} points. {'; '.join(score.lines)}")
+            session.start_task("drill kept", _save_attempt(session.resources.database, drill, seed, score, answer))
 
         tools = tuple(address.format_client_lines())
-        lesson = Lesson(session, HiddenEvents(chosen, seed, server.call), record_result, tools=tools)
+        lesson = Lesson(session, HiddenEvents(drill, seed, server.call), record_result, tools=tools)
         session.start_task("drill", lesson.run())
         session.start_task("other terminal", serve_drill(options.home, lesson))
         await asyncio.sleep(0)
@@ -90,7 +90,7 @@ def run_drill_screen(chosen: Drill, seed: int) -> int:
         server.close()
     if records:
         with suppress(CommandError):  # the drill is finished even if its tickets cannot be written
-            run_async(query_database(lambda db: end_drill_tickets(db, records[0], chosen.name)))
+            run_async(query_database(lambda db: end_drill_tickets(db, records[0], drill.name)))
     for line in results:
         click.echo(line)
     return int(code)
@@ -326,8 +326,8 @@ def show_progress(whole_team: bool, as_json: bool) -> int:
     if as_json:
         emit_json({"levels": by_level, "due": due, "next": next_drill or None})
         return ExitCode.OK
-    for name, (passed, count) in by_level.items():
-        click.echo(f"{name:<9} {'■' * passed}{'·' * (count - passed)}  {passed} of {count}")
+    for name, (passed_count, count) in by_level.items():
+        click.echo(f"{name:<9} {'■' * passed_count}{'·' * (count - passed_count)}  {passed_count} of {count}")
     if due:
         click.echo(f"due again: {', '.join(due)}")
     click.echo(f"next: chaos-console drill run {next_drill}" if next_drill else "all passed; come back in some days")

@@ -185,14 +185,14 @@ class TaskWatch:
     """Checks the view at every beat until `result` is decided.
 
     Args:
-        before: The view when the drill began.
+        view_before: The view when the drill began.
     """
 
-    def __init__(self, task: DrillTask, before: View) -> None:
+    def __init__(self, task: DrillTask, view_before: View) -> None:
         self._task = task
-        self._earlier_ids = {i.id for i in before.injections}
-        self._start_times = {name: box.started for name, box in before.cluster.instances.items()}
-        self._baseline = measure_baseline_ops(before.cluster) or 0.0
+        self._earlier_ids = {i.id for i in view_before.injections}
+        self._start_times = {name: box.started for name, box in view_before.cluster.instances.items()}
+        self._baseline = measure_baseline_ops(view_before.cluster) or 0.0
         self._well_since: float | None = None
         self._refuting_checks = 0
         self._is_refuted = False

@@ -134,13 +134,13 @@ def list_finished_levels(attempts: Sequence[Attempt], drills: dict[str, Drill]) 
 def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list[Learner]:
     """List everybody who has tried a drill, those with the most passed drills first."""
     rows = []
-    for who in dict.fromkeys(a.who for a in attempts):
-        own_attempts = [a for a in attempts if a.who == who]
+    for learner in dict.fromkeys(a.who for a in attempts):
+        own_attempts = [a for a in attempts if a.who == learner]
         passed = {a.drill for a in own_attempts if a.passed}
         mean = sum(a.points for a in own_attempts) / len(own_attempts)
         rows.append(
             Learner(
-                who,
+                learner,
                 len(own_attempts),
                 len(passed),
                 list_finished_levels(own_attempts, drills),

@@ -82,14 +82,17 @@ def build_text(seed: int) -> FlawedText:
     return FlawedText("\n\n".join(["# Post-mortem: no writes on Monday morning", *parts]), wrong)
 
 
-def evaluate_sections(flawed: FlawedText, answer: str) -> drill_score.TaskResult:
+def evaluate_sections(flawed_text: FlawedText, answer: str) -> drill_score.TaskResult:
     """Evaluate the named sections. Raises DrillAnswerError if a word is not a section."""
     named_sections = set(answer.lower().replace(",", " ").split())
     if not named_sections or (unknown := named_sections - SECTION_TEXTS.keys()):
         complaint = f"{min(unknown)} is not a section; " if named_sections else ""
         raise DrillAnswerError(f"{complaint}name the sections that are wrong: {', '.join(SECTION_TEXTS)}")
-    share = max(0.0, (len(named_sections & flawed.wrong) - len(named_sections - flawed.wrong)) / len(flawed.wrong))
-    truth = ", ".join(sorted(flawed.wrong))
+    share = max(
+        0.0,
+        (len(named_sections & flawed_text.wrong) - len(named_sections - flawed_text.wrong)) / len(flawed_text.wrong),
+    )
+    truth = ", ".join(sorted(flawed_text.wrong))
     return drill_score.TaskResult(share, "every mistake found" if share == 1 else f"the mistakes were in {truth}")
 
 
@@ -166,10 +169,10 @@ class Lesson:
         if self._given_up or self._complete or self._measure_elapsed() > self._drill.minutes * 60:
             self._finish_drill()
 
-    async def _inject_due(self, passed: float) -> None:
+    async def _inject_due(self, elapsed_s: float) -> None:
         """Inject the due faults of a colleague, from this console."""
         injection_count = len(self._session.view().injections)
-        due = [e for e in self._drill.event if e.injected and e.at <= passed]
+        due = [e for e in self._drill.event if e.injected and e.at <= elapsed_s]
         if len(due) > injection_count and self._session.live is not None:
             event = due[injection_count]
             await self._session.live.inject(InjectionRequest(event.act, event.target, duration_s=COLLEAGUE_FAULT_S))

@@ -221,9 +221,9 @@ class DrillForm(Listing):
     def answer_text(self) -> str:
         """The answer in the form that `:answer` takes."""
         given_fields = self.filled
-        for whole in ("sections", "repair"):
-            if whole in given_fields and whole in self.open_fields:
-                return given_fields[whole]
+        for field_name in ("sections", "repair"):
+            if field_name in given_fields and field_name in self.open_fields:
+                return given_fields[field_name]
         first = f"{given_fields.get('kind', '')} {given_fields.get('component', '')}".strip()
         optional_parts = [
             f"{name} {given_fields[name]}" for name in ("since", "evidence", "action") if given_fields.get(name)

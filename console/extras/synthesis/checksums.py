@@ -42,47 +42,49 @@ def build_sums(files: Iterable[Path], folder: Path) -> str:
     return "".join(f"{row}\n" for row in sorted(rows, key=lambda r: r[66:]))
 
 
-async def seal_session(db: Database, who: str, session: str, written: Path, summary: Path, **facts: int | str) -> None:
+async def seal_session(
+    db: Database, actor: str, session: str, written_path: Path, summary: Path, **facts: int | str
+) -> None:
     """Write the checksums of the session's sums and summary into the audit log, with `facts` for the key figures
     and the search. Raises StorageError, OSError."""
     data = {
         **facts,
         "session": session,
-        "sums": hash_file(written),
+        "sums": hash_file(written_path),
         "summary": hash_file(summary),
-        "path": _resolve_path(written),
+        "path": _resolve_path(written_path),
     }
-    await audit.append(db, who, AUDIT_ACTION, data)
+    await audit.append(db, actor, AUDIT_ACTION, data)
 
 
-async def find_changes(db: Database, session: str, written: Path, summary: Path, folder: Path) -> list[str]:
+async def find_changes(db: Database, session: str, written_path: Path, summary: Path, folder: Path) -> list[str]:
     """Return what has changed since the seal, one line each. Raises StorageError."""
-    seal = await _find_seal(db, session, _resolve_path(written))
+    seal = await _find_seal(db, session, _resolve_path(written_path))
     if seal is None:
         return [f"the audit log of this machine holds no seal of session {session} in this folder"]
     verification = await audit.verify(db)
     log = [f"the audit log itself: {verification.fault}"] if verification.fault else []
-    return [*_list_changes(seal, written, summary, folder), *log]
+    return [*_list_changes(seal, written_path, summary, folder), *log]
 
 
 def _resolve_path(path: Path) -> str:
     return str(path.resolve())
 
 
-def _list_changes(sealed: Mapping[str, object], written: Path, summary: Path, folder: Path) -> list[str]:
-    expected = [(str(written), written, sealed.get("sums")), (str(summary), summary, sealed.get("summary"))]
+def _list_changes(seal: Mapping[str, object], written_path: Path, summary: Path, folder: Path) -> list[str]:
+    expected = [(str(written_path), written_path, seal.get("sums")), (str(summary), summary, seal.get("summary"))]
     try:
-        rows = [row.partition("  ") for row in written.read_text(encoding="utf-8", errors="replace").splitlines()]
+        rows = [row.partition("  ") for row in written_path.read_text(encoding="utf-8", errors="replace").splitlines()]
     except OSError:
         rows = []
     expected += [(name, folder / name, sum_) for sum_, _, name in rows]
     results = [(name, _check_file(path, str(sum_))) for name, path, sum_ in expected]
-    return [f"{clean_line(name, 500)}: {why}" for name, why in results if why is not None]
+    return [f"{clean_line(name, 500)}: {reason}" for name, reason in results if reason is not None]
 
 
-def _check_file(path: Path, expected: str) -> str | None:
+def _check_file(path: Path, expected_digest: str) -> str | None:
     try:
-        return None if hash_file(path) == expected else "changed since it was sealed"
+        return None if hash_file(path) == expected_digest else "changed since it was sealed"
     except OSError as error:
         return f"cannot be read: {error.strerror or error}"
 

@@ -147,30 +147,30 @@ def verify_seal(session: str, out: str, as_json: bool) -> int:
     return ExitCode.CHECK_FAILED if wrong else ExitCode.OK
 
 
-def _create_session_files(session: str, out: str) -> SessionFiles:
+def _create_session_files(session: str, output_folder: str) -> SessionFiles:
     try:
-        return SessionFiles(Path(out), check_session_name(session))
+        return SessionFiles(Path(output_folder), check_session_name(session))
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
 
-def _run_step(step: str, given: dict[str, Any]) -> int:
+def _run_step(step: str, options: dict[str, Any]) -> int:
     """Run one step and the earlier steps that it needs, or all steps."""
-    topic = (given["topic"] or "").strip()
-    if not topic and (step in ("all", "contradictions", "decision") or not given["session"]):
+    topic = (options["topic"] or "").strip()
+    if not topic and (step in ("all", "contradictions", "decision") or not options["session"]):
         raise CommandError("--topic is required", ExitCode.USAGE)
-    files = _create_session_files(given["session"] or choose_session_name(topic), given["out"])
-    if step == "all" and files.present and not given["force"]:
+    files = _create_session_files(options["session"] or choose_session_name(topic), options["out"])
+    if step == "all" and files.present and not options["force"]:
         raise CommandError(
             f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
         )
     try:
-        result = _execute_step(step, files, topic, given)
+        result = _execute_step(step, files, topic, options)
     except OSError as error:
         raise CommandError(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    if given["as_json"]:
+    if options["as_json"]:
         emit_json(result)
     else:
         click.echo("\n".join([*result["files"], *result["notes"]]))
@@ -179,23 +179,23 @@ def _run_step(step: str, given: dict[str, Any]) -> int:
     return ExitCode.OK
 
 
-def _is_local(given: dict[str, Any]) -> bool:
-    return given["local_model"] or given["model_folder"] is not None
+def _is_local(options: dict[str, Any]) -> bool:
+    return options["local_model"] or options["model_folder"] is not None
 
 
-def _execute_step(step: str, files: SessionFiles, topic: str, given: dict[str, Any]) -> dict[str, Any]:
+def _execute_step(step: str, files: SessionFiles, topic: str, options: dict[str, Any]) -> dict[str, Any]:
     """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, CommandError."""
     material = SynthesisInput(topic)
     findings = None
     always_reads = step in ("all", "contradictions")
-    if always_reads or given["inputs"] or given["run_id"]:
-        material = run_async(query_database(lambda db: _read_material(db, topic, given)))
+    if always_reads or options["inputs"] or options["run_id"]:
+        material = run_async(query_database(lambda db: _read_material(db, topic, options)))
         if always_reads or not files.contradictions.exists():
-            findings = _read_texts(material, given)
+            findings = _read_texts(material, options)
     result = run_async(query_database(lambda db: _write_files(db, step, files, material, findings)))
     if always_reads and not (material.inputs or material.run):
         result["notes"].append(EMPTY_NOTE)
-    if _is_local(given) and not (findings and material.texts):
+    if _is_local(options) and not (findings and material.texts):
         result["notes"].append("the local model was not used: it reads --input in the step `contradictions`")
     return result
 
@@ -238,25 +238,27 @@ async def _write_files(
 
 
 def _build_result(
-    files: SessionFiles, written: list[Path], found: Sequence[Contradiction], notes: list[str]
+    files: SessionFiles, written_paths: list[Path], contradictions: Sequence[Contradiction], notes: list[str]
 ) -> dict[str, Any]:
-    notes = [pluralize(len(found), "contradiction"), *notes]
-    pairs = [[clean_line(f"{claim.source}: {claim.says}", 300) for claim in (c.first, c.second)] for c in found]
+    notes = [pluralize(len(contradictions), "contradiction"), *notes]
+    pairs = [
+        [clean_line(f"{claim.source}: {claim.says}", 300) for claim in (c.first, c.second)] for c in contradictions
+    ]
     return {
         "session": files.session,
-        "files": [str(p) for p in written],
-        "contradictions": len(found),
+        "files": [str(p) for p in written_paths],
+        "contradictions": len(contradictions),
         "notes": notes,
         "pairs": pairs,
-        "found_by": [clean_line(c.found_by, 200) for c in found],
+        "found_by": [clean_line(c.found_by, 200) for c in contradictions],
     }
 
 
-def _read_texts(material: SynthesisInput, given: dict[str, Any]) -> TextFindings:
+def _read_texts(material: SynthesisInput, options: dict[str, Any]) -> TextFindings:
     if not material.texts:
         return None, []
-    if _is_local(given):
-        return _ask_local_model(material, given["model_folder"])
+    if _is_local(options):
+        return _ask_local_model(material, options["model_folder"])
     return run_async(_ask_language_model(material))
 
 
@@ -295,13 +297,13 @@ def _read_input(path: Path) -> str:
         raise ValueError(f"{path}: {error}") from error
 
 
-async def _read_material(db: Database, topic: str, given: dict[str, Any]) -> SynthesisInput:
-    inputs = tuple(Path(i) for i in given["inputs"])
+async def _read_material(db: Database, topic: str, options: dict[str, Any]) -> SynthesisInput:
+    inputs = tuple(Path(i) for i in options["inputs"])
     if len(inputs) > MAX_INPUTS:
         raise ValueError(f"{len(inputs)} inputs; {MAX_INPUTS} at most")
-    run = await runs.find_run(db, given["run_id"]) if given["run_id"] else None
-    if given["run_id"] and run is None:
-        raise ValueError(f"no run {given['run_id']!r}; `chaos-console experiment runs` shows them")
+    run = await runs.find_run(db, options["run_id"]) if options["run_id"] else None
+    if options["run_id"] and run is None:
+        raise ValueError(f"no run {options['run_id']!r}; `chaos-console experiment runs` shows them")
     texts = {str(p): _read_input(p) for p in inputs}
-    participants = tuple(p.strip() for p in given["participants"].split(",") if p.strip())
+    participants = tuple(p.strip() for p in options["participants"].split(",") if p.strip())
     return SynthesisInput(topic, participants, texts, inputs, run)

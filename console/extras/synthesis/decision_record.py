@@ -90,7 +90,7 @@ def find_decisions(statements: Iterable[Statement]) -> list[str]:
     return decisions[:50]
 
 
-def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
+def build_differences(contradictions: Sequence[Contradiction]) -> list[Difference]:
     """Return the contradictions in the form of the record."""
     return [
         Difference(
@@ -100,7 +100,7 @@ def build_differences(found: Sequence[Contradiction]) -> list[Difference]:
             clean_line(c.result, 500),
             clean_line(c.proposal, 500),
         )
-        for c in found
+        for c in contradictions
     ]
 
 
@@ -119,13 +119,13 @@ def _build_edge(first: tuple[str, str], second: tuple[str, str], label: str) -> 
     return f"  {ends} [label={quote_text(label, 60)}];"
 
 
-def build_fragment(decision: Decision, found: Sequence[Contradiction], run: StoredRun | None) -> str:
+def build_fragment(decision: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None) -> str:
     """Return the graph of one session, which is a complete file."""
     end = ("decision", decision.topic)
     lines = [_build_node(*end)]
     if run is not None:
         lines += _list_run_statements(run, end)
-    for c in found:
+    for c in contradictions:
         sides = [("claim", f"{s.source}: {s.says}") for s in (c.first, c.second)]
         lines += [_build_node(*side) for side in sides]
         lines += [_build_edge(sides[0], sides[1], "contradicts"), _build_edge(sides[1], end, c.about)]

@@ -132,9 +132,9 @@ def _write_digits(text: str) -> str:
 
 def _reduce_word(word: str) -> str:
     word = _BASE_BY_FORM.get(word, word)
-    for ending, least, kept in _WORD_ENDINGS:
-        if word.endswith(ending) and len(word) >= least and not word.endswith(("ss", "us", "is")):
-            word = word[: -len(ending)] + kept
+    for suffix, min_length, replacement in _WORD_ENDINGS:
+        if word.endswith(suffix) and len(word) >= min_length and not word.endswith(("ss", "us", "is")):
+            word = word[: -len(suffix)] + replacement
             word = re.sub(r"([gmnpt])\1$", r"\1", word)  # stopped, running
             break
     return word.removesuffix("e") if len(word) > 3 else word

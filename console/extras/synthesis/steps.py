@@ -116,19 +116,19 @@ class SynthesisInput(Struct, frozen=True):
 
 
 def write_contradictions(
-    files: SessionFiles, given: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
+    files: SessionFiles, inputs: SynthesisInput, from_texts: Sequence[Contradiction] | None = None
 ) -> list[Contradiction]:
     """Find the contradictions and write them. Raises OSError.
 
     Args:
         from_texts: Those in the texts, if the model has found them, which replace the rules of thumb.
     """
-    contradictions = run_claims.find_contradictions(given.run) if given.run is not None else []
-    statements = given.statements
+    contradictions = run_claims.find_contradictions(inputs.run) if inputs.run is not None else []
+    statements = inputs.statements
     in_texts = text_claims.find_contradictions(statements) if from_texts is None else from_texts
     decisions = find_decisions(statements)
     contradictions += [text_claims.settle_contradiction(c, decisions) for c in in_texts]
-    text = json.dumps({"topic": given.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
+    text = json.dumps({"topic": inputs.topic, "contradictions": [to_builtins(c) for c in contradictions]}, indent=2)
     files.write_file(files.contradictions, text + "\n")
     return contradictions
 
@@ -145,35 +145,37 @@ def read_decision(files: SessionFiles) -> Decision:
     return msgspec.convert(yaml_text.decode_yaml(text, caps.EXPERIMENT_FILE)[0], Decision)
 
 
-def write_decision(files: SessionFiles, given: SynthesisInput, found: Sequence[Contradiction]) -> Decision:
+def write_decision(files: SessionFiles, inputs: SynthesisInput, contradictions: Sequence[Contradiction]) -> Decision:
     """Write the decision record. Raises OSError."""
-    decisions, grounds = read_run_decision(given.run) if given.run is not None else ([], [])
-    decisions += find_decisions(given.statements)
+    decisions, grounds = read_run_decision(inputs.run) if inputs.run is not None else ([], [])
+    decisions += find_decisions(inputs.statements)
     record = Decision(
         session=files.session,
-        topic=clean_line(given.topic, 300),
+        topic=clean_line(inputs.topic, 300),
         written_utc=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
-        participants=[clean_line(p, 100) for p in given.participants],
+        participants=[clean_line(p, 100) for p in inputs.participants],
         status="decided" if decisions else "open",
         decision=[clean_line(s, 1000) for s in decisions] or [NONE_STATED],
         grounds=[clean_line(g, 500) for g in grounds],
-        contradictions=build_differences(found),
+        contradictions=build_differences(contradictions),
         open_questions=[
-            *(clean_line(f"{s.text} ({s.source})", 500) for s in given.statements if s.is_open),
-            *(clean_line(f"{c.about}: {c.test}", 500) for c in found if not c.result),
+            *(clean_line(f"{s.text} ({s.source})", 500) for s in inputs.statements if s.is_open),
+            *(clean_line(f"{c.about}: {c.test}", 500) for c in contradictions if not c.result),
         ],
-        inputs=[clean_line(str(p), 500) for p in given.inputs],
+        inputs=[clean_line(str(p), 500) for p in inputs.inputs],
     )
     files.write_file(files.decision, to_yaml(record))
     return record
 
 
-def write_map(files: SessionFiles, record: Decision, found: Sequence[Contradiction], run: StoredRun | None) -> None:
+def write_map(
+    files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], run: StoredRun | None
+) -> None:
     """Write the session's fragment, merge all fragments of the folder into the map, and draw that.
 
     Raises OSError, and NotDrawnError if only the drawing is missing.
     """
-    files.write_file(files.fragment, cognitive_map.build_fragment(record, found, run))
+    files.write_file(files.fragment, cognitive_map.build_fragment(record, contradictions, run))
     dots = [
         p.read_text(encoding="utf-8", errors="replace") for p in sorted(files.folder.glob("cognitive_update_*.dot"))
     ]
@@ -191,18 +193,20 @@ def list_notarized_inputs(files: SessionFiles) -> list[Path]:
     return [Path(row[66:]) for row in rows if row[66:].startswith("/")]
 
 
-def notarize_files(files: SessionFiles, more: Sequence[Path] = ()) -> list[str]:
-    """Write and return the checksums of the existing files and of `more` (inputs, flight record).
+def notarize_files(files: SessionFiles, extra_paths: Sequence[Path] = ()) -> list[str]:
+    """Write and return the checksums of the existing files and of `extra_paths` (inputs, flight record).
 
     Raises OSError, ValueError.
     """
     existing = [p for p in files.artefacts if p.exists()]
-    text = checksums.build_sums([*existing, *more], files.folder)
+    text = checksums.build_sums([*existing, *extra_paths], files.folder)
     files.write_file(files.sums, text)
     return text.splitlines()
 
 
-def write_summary(files: SessionFiles, record: Decision, found: Sequence[Contradiction], sums: Sequence[str]) -> Path:
+def write_summary(
+    files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction], sums: Sequence[str]
+) -> Path:
     """Write the summary for readers. Raises OSError."""
     open_ones = [f"- [ ] {_escape_text(q)}" for q in record.open_questions]
     people = _escape_text(", ".join(record.participants)) or "not named"
@@ -218,8 +222,8 @@ def write_summary(files: SessionFiles, record: Decision, found: Sequence[Contrad
         *([f"Grounds: {_escape_text('; '.join(record.grounds))}.", ""] if record.grounds else []),
         "## Contradictions",
         "",
-        *(line for c in found for line in _format_contradiction(c)),
-        *([] if found else ["None was found.", ""]),
+        *(line for c in contradictions for line in _format_contradiction(c)),
+        *([] if contradictions else ["None was found.", ""]),
         *(["## Open questions", "", *open_ones, ""] if open_ones else []),
         "## Files and their SHA-256",
         "",
@@ -245,13 +249,16 @@ def _format_contradiction(c: Contradiction) -> list[str]:
 
 
 async def seal_files(
-    db: Database, who: str, files: SessionFiles, record: Decision, found: Sequence[Contradiction]
+    db: Database, actor: str, files: SessionFiles, record: Decision, contradictions: Sequence[Contradiction]
 ) -> None:
     """Seal the files in the audit log, with an abstract for the search. Raises StorageError, OSError."""
-    counts = {CONTRADICTIONS_FOUND: len(found), CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in found)}
-    parts = (record.topic, *record.decision, *(c.about for c in found), *record.open_questions)
+    counts = {
+        CONTRADICTIONS_FOUND: len(contradictions),
+        CONTRADICTIONS_SETTLED: sum(bool(c.result) for c in contradictions),
+    }
+    parts = (record.topic, *record.decision, *(c.about for c in contradictions), *record.open_questions)
     abstract = redact_secrets("; ".join(parts))[:MAX_ABSTRACT_LENGTH]
-    await checksums.seal_session(db, who, files.session, files.sums, files.summary, abstract=abstract, **counts)
+    await checksums.seal_session(db, actor, files.session, files.sums, files.summary, abstract=abstract, **counts)
 
 
 def choose_session_name(topic: str) -> str:

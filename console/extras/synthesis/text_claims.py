@@ -44,17 +44,17 @@ _NO_SPEAKERS = ("action", "decision", "decided")  # labels of lines that follow 
 Suspicion = tuple[str, str]  # a rule, and how to find out which statement is true
 
 
-def propose_resolution(first: Claim, second: Claim, figures: tuple[str, str] | None) -> str:
+def propose_resolution(first_claim: Claim, second_claim: Claim, figures: tuple[str, str] | None) -> str:
     """Return what to work with until the two are tested.
 
     Args:
         figures: Those in which they differ.
     """
-    weaker, stronger = sorted((first, second), key=_rate_support)
+    weaker, stronger = sorted((first_claim, second_claim), key=_rate_support)
     if _rate_support(weaker) < _rate_support(stronger):
         reason = "it cites an observation" if _rate_support(stronger) > 0 else "the other is worded as a guess"
         return f"work with the statement of {stronger.source} ({stronger.evidence}), because {reason}"
-    goals = [claim for claim in (first, second) if _GOAL_PATTERN.search(claim.says)]
+    goals = [claim for claim in (first_claim, second_claim) if _GOAL_PATTERN.search(claim.says)]
     if len(goals) == 1:
         goal = f"{goals[0].source} ({goals[0].evidence})"
         return f"take the statement of {goal} as the goal, and the other as the state to change"
@@ -218,18 +218,22 @@ def _compare_claims(a: Meaning, b: Meaning, *, is_exchange: bool) -> Iterator[Su
 def _has_two_opposites(a: Meaning, b: Meaning) -> bool:
     ends = load_lexicon().ends
     return all(
-        sum(any(end != other.ends.get(s, end) for s, end in ends.get(term, {}).items()) for term in one.content) > 1
-        for one, other in ((a, b), (b, a))
+        sum(
+            any(end != other_meaning.ends.get(s, end) for s, end in ends.get(term, {}).items())
+            for term in meaning.content
+        )
+        > 1
+        for meaning, other_meaning in ((a, b), (b, a))
     )
 
 
-def _is_same_subject(one: Words, other: Words) -> bool:
-    is_covered = len(one & other) >= MIN_OVERLAP * min(len(one), len(other))
-    return is_covered and _measure_likeness(one, other) >= MIN_LIKENESS
+def _is_same_subject(words: Words, other_words: Words) -> bool:
+    is_covered = len(words & other_words) >= MIN_OVERLAP * min(len(words), len(other_words))
+    return is_covered and _measure_likeness(words, other_words) >= MIN_LIKENESS
 
 
-def _measure_likeness(one: Words, other: Words) -> float:
-    return len(one & other) / max(1, len(one | other))
+def _measure_likeness(words: Words, other_words: Words) -> float:
+    return len(words & other_words) / max(1, len(words | other_words))
 
 
 def _is_objection(claim: Meaning, reply: Meaning) -> bool:
@@ -245,7 +249,11 @@ def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
     texts = rejection.statement.text, proposal.statement.text
     if rejection.statement.source == proposal.statement.source or proposal.is_negated:
         return False
-    is_same_amount = any(ours[:2] == theirs[:2] for ours in rejection.figures[:1] for theirs in proposal.figures[:1])
+    is_same_amount = any(
+        rejected_figure[:2] == proposed_figure[:2]
+        for rejected_figure in rejection.figures[:1]
+        for proposed_figure in proposal.figures[:1]
+    )
     is_dispute = _UNFIT_PATTERN.search(texts[0]) and _PROPOSAL_PATTERN.search(texts[1])
     return (
         is_same_amount
@@ -255,11 +263,11 @@ def _rejects_amount(rejection: Meaning, proposal: Meaning) -> bool:
     )
 
 
-def _denies_subject(denial: Meaning, other: Meaning) -> bool:
+def _denies_subject(denial: Meaning, other_meaning: Meaning) -> bool:
     """Return whether one sentence says that there is no such thing as the other one reports on."""
-    if not denial.absent or other.is_negated or _PLAN_PATTERN.search(other.statement.text):
+    if not denial.absent or other_meaning.is_negated or _PLAN_PATTERN.search(other_meaning.statement.text):
         return False
-    return other.terms[: len(denial.absent)] == denial.absent
+    return other_meaning.terms[: len(denial.absent)] == denial.absent
 
 
 def _find_different_figures(a: Meaning, b: Meaning) -> tuple[str, str] | None:

@@ -37,14 +37,14 @@ _SHARE_BY_STORE_SETTING = {"max-peer-down-duration": 1.0, "peer-stale-state-chec
 
 
 async def plan_down_time(
-    lab: Lab, targets: Sequence[InstanceFacts], seconds: float, live: Sequence[Injection]
+    lab: Lab, targets: Sequence[InstanceFacts], seconds: float, live_injections: Sequence[Injection]
 ) -> SettingsUndo:
     """Return the present values for the plan of the revert; nothing for 0 seconds. Raises PlatformError."""
     if not seconds:
         return {}
     if seconds < MIN_DOWN_S or any(target.role is not Role.STORE for target in targets):
         raise PlatformError(f"{DOWN_TIME} is for a store, and is 0 or at least {MIN_DOWN_S} s")
-    if other_injection := next((i for i in live if DOWN_TIME in i.undo), None):
+    if other_injection := next((i for i in live_injections if DOWN_TIME in i.undo), None):
         raise PlatformError(f"injection {other_injection.id} has shortened the down time already")
     replicas = (await lab.pd_queries.read_placement()).most_voters
     leaving_stores = {target.service for target in targets}
@@ -62,7 +62,7 @@ async def plan_down_time(
         )
     await require_volatile_settings(lab, staying_stores)
     values = await asyncio.gather(*(_read_store(lab, store) for store in staying_stores))
-    stores = {store.service: each for store, each in zip(staying_stores, values, strict=True)}
+    stores = {store.service: store_value for store, store_value in zip(staying_stores, values, strict=True)}
     return {DOWN_TIME: {"seconds": int(seconds), "pd": await _read_pd(lab), "stores": stores}}
 
 

@@ -179,9 +179,9 @@ async def list_rules(lab: Lab, group: str = "") -> list[Mapping[str, Any]]:
     return [rule for rule in response if isinstance(rule, dict)] if isinstance(response, list) else []
 
 
-def _list_constrained_labels(asked: Iterable[Mapping[str, Any]]) -> set[str]:
+def _list_constrained_labels(rules: Iterable[Mapping[str, Any]]) -> set[str]:
     """Return the labels that the rules refer to."""
-    constraints = (c for rule in asked for c in rule.get("label_constraints") or () if isinstance(c, dict))
+    constraints = (c for rule in rules for c in rule.get("label_constraints") or () if isinstance(c, dict))
     return {str(c.get("key")) for c in constraints}
 
 

@@ -120,10 +120,12 @@ def _get_settings(config: dict[str, Any]) -> dict[str, int]:
     return {name: config[name] for name in DEFAULT_SETTINGS if isinstance(config.get(name), int)}
 
 
-def _has_lost_settings(config: dict[str, Any], wanted: dict[str, int]) -> bool:
+def _has_lost_settings(config: dict[str, Any], wanted_settings: dict[str, int]) -> bool:
     """Return whether the scheduler is as PD creates it, although it had other settings."""
     settings = _get_settings(config)
-    return settings != wanted and settings.items() <= DEFAULT_SETTINGS.items() and not _list_held_stores(config)
+    return (
+        settings != wanted_settings and settings.items() <= DEFAULT_SETTINGS.items() and not _list_held_stores(config)
+    )
 
 
 def _list_held_stores(config: dict[str, Any]) -> list[Any]:

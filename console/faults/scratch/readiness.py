@@ -81,11 +81,11 @@ def _is_whole(row: object, replicas: int) -> bool:
     return len(voters) >= replicas and not region.get("pending_peers")
 
 
-async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle: Sequence[int]) -> None:
+async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_stores: Sequence[int]) -> None:
     """Ask for a region for each idle store, from the stores that lead most. PD declines a step that is under way."""
     leader_counts = Counter(region.leader for region in regions)
     remaining_regions = list(regions)
-    for store in idle:
+    for store in idle_stores:
         region = max(
             remaining_regions, key=lambda r: (leader_counts[r.leader] > 1, store in r.peers, leader_counts[r.leader])
         )

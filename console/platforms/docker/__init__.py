@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from .platform import DockerPlatform
 
 
-def _build_address(given: GivenOptions) -> str:
-    engines = given.get("engines", ())
-    if engines and any(given.get(name) for name in ("docker_host", "pd", "sim")):
+def _build_address(options: GivenOptions) -> str:
+    engines = options.get("engines", ())
+    if engines and any(options.get(name) for name in ("docker_host", "pd", "sim")):
         raise OpenError("--engine cannot be combined with --docker-host, --pd or --sim", ExitCode.USAGE)
     if wrong := next((engine for engine in engines if "=" not in engine or len(engine.split()) != 1), None):
         raise OpenError(f"--engine {wrong!r} must have the form HOST=CONTEXT or HOST=ADDRESS", ExitCode.USAGE)

@@ -121,14 +121,14 @@ async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) 
     return await _wait_until_ready(project, timeout_s)
 
 
-async def _request_engine(ask: Callable[[Engine], Awaitable[T]]) -> T:
+async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
     """Return the engine's response. Raises CommandError with one line; Compose reports a missing engine in twenty."""
 
     try:
         endpoint = find_endpoint()
         engine = Engine(replace(endpoint, deadline_s=max(endpoint.deadline_s, ENGINE_DEADLINE_S)))
         try:
-            return await ask(engine)
+            return await send_request(engine)
         finally:
             await engine.close()
     except EngineError as error:
@@ -240,8 +240,8 @@ async def _revert_all(project: str) -> None:
         return
     for r in result.results:
         click.echo(f"  {r.kind} on {r.component}: {r.outcome.value}")
-    for why in (*result.failed, *result.unreachable, *result.write_errors):
-        click.echo(f"chaos-console: {clean_line(why, 600)}", err=True)
+    for reason in (*result.failed, *result.unreachable, *result.write_errors):
+        click.echo(f"chaos-console: {clean_line(reason, 600)}", err=True)
 
 
 @click.command()

@@ -18,24 +18,24 @@ from .engine import Engine, EngineError, parse_container
 START_MARGIN_S = 0.1
 
 
-async def read_crash_log(engine: Engine, ended: InstanceFacts) -> LoggedEnd | None:
+async def read_crash_log(engine: Engine, ended_instance: InstanceFacts) -> LoggedEnd | None:
     """Return the crash or the shutdown of a process; None if it logged neither, or its container is gone.
 
     Raises EngineError.
     """
-    since = (ended.started_s or 0.0) - START_MARGIN_S
+    since = (ended_instance.started_s or 0.0) - START_MARGIN_S
 
     async def read_output(cap: caps.Cap) -> list[str]:
-        output = await engine.read_log_tail(ended.id, cap.most_items, with_times=True)
-        present = parse_container(await engine.inspect(ended.id), engine.where)
-        until = math.inf if present.started_at == ended.started_at else present.started_s or math.inf
+        output = await engine.read_log_tail(ended_instance.id, cap.most_items, with_times=True)
+        present = parse_container(await engine.inspect(ended_instance.id), engine.where)
+        until = math.inf if present.started_at == ended_instance.started_at else present.started_s or math.inf
         return await asyncio.to_thread(_select_lines, output, since, until)
 
     try:
         logged_end = await read_logged_end(read_output)
         if isinstance(logged_end, CrashLog):
             return logged_end
-        return await _read_log_file(engine, ended, since) or logged_end
+        return await _read_log_file(engine, ended_instance, since) or logged_end
     except EngineError as error:
         if error.missing:
             return None
@@ -61,9 +61,9 @@ def _join_pieces(text: str, stamp: str) -> str:
     return text.replace(f"{stamp} ", "")
 
 
-async def _read_log_file(engine: Engine, ended: InstanceFacts, since: float) -> LoggedEnd | None:
-    path = read_flags(ended.command).get("--log-file", "")
+async def _read_log_file(engine: Engine, ended_instance: InstanceFacts, since: float) -> LoggedEnd | None:
+    path = read_flags(ended_instance.command).get("--log-file", "")
     if not path.startswith("/"):
         return None
-    text = await engine.read_file_end(ended.id, path, caps.LAST_OUTPUT.most_bytes)
+    text = await engine.read_file_end(ended_instance.id, path, caps.LAST_OUTPUT.most_bytes)
     return await asyncio.to_thread(lambda: find_logged_end(select_logged_since(text.split("\n"), since)))

@@ -73,8 +73,8 @@ class DockerPlatform(Platform[DockerLab]):
         scheme, has_scheme, _ = address.partition("://")
         return not has_scheme or "=" in scheme or scheme in _ENGINE_SCHEMES  # `HOST=ADDRESS` is one of several engines
 
-    async def find_lab(self, wanted: LabSelector) -> DockerLab:
-        return await search.find_lab(wanted)
+    async def find_lab(self, selector: LabSelector) -> DockerLab:
+        return await search.find_lab(selector)
 
     def open_simulated(self, lab_id: str, address: str, project: str) -> DockerLab:
         return DockerLab(lab_id, ComposeProject(project, map(Engine, find_endpoints(address))))
@@ -87,15 +87,15 @@ class DockerPlatform(Platform[DockerLab]):
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> DockerLab:
         return DockerLab.create_from_settings(lab_id, map(Engine, find_endpoints(address)), project, settings)
 
-    async def sweep(self, lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        return await _request_hosts(lab, lambda here: orphans.sweep(here, live, containers))
+    async def sweep(self, lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
+        return await _request_hosts(lab, lambda here: orphans.sweep(here, live_ids, containers))
 
-    async def sweep_helpers(self, lab: DockerLab, live: Collection[str]) -> Sweep:
-        return await _request_hosts(lab, lambda here: orphans.sweep_helpers(here, live))
+    async def sweep_helpers(self, lab: DockerLab, live_ids: Collection[str]) -> Sweep:
+        return await _request_hosts(lab, lambda here: orphans.sweep_helpers(here, live_ids))
 
-    async def find_orphans(self, lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        async def look(here: DockerLab) -> Sweep:
-            return [(o, "") for o in await orphans.list_orphans(here, live, containers)]
+    async def find_orphans(self, lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
+        async def look(host_lab: DockerLab) -> Sweep:
+            return [(o, "") for o in await orphans.list_orphans(host_lab, live_ids, containers)]
 
         return await _request_hosts(lab, look)
 
@@ -103,12 +103,12 @@ class DockerPlatform(Platform[DockerLab]):
         return await drift.find_drift(lab)
 
 
-async def _request_hosts(lab: DockerLab, ask: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
+async def _request_hosts(lab: DockerLab, send_request: Callable[[DockerLab], Awaitable[Sweep]]) -> Sweep:
     """Return the responses of all hosts.
 
     One that does not answer is reported among them; raises EngineError if none does.
     """
-    responses = await asyncio.gather(*(ask(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
+    responses = await asyncio.gather(*(send_request(lab.at_host(h)) for h in lab.hosts), return_exceptions=True)
     swept: Sweep = []
     for host, response in zip(lab.hosts, responses, strict=True):
         if isinstance(response, BaseException):

@@ -187,7 +187,8 @@ def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
         "HostConfig": {
             "NetworkMode": record.name,
             "PortBindings": {
-                port: [{"HostIp": "127.0.0.1", "HostPort": str(at)}] for port, at in published_ports.items()
+                port: [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
+                for port, host_port in published_ports.items()
             },
             "Memory": memory,
             "MemorySwap": memory,

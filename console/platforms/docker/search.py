@@ -22,23 +22,23 @@ FIND_TIMEOUT_S = 2.0
 SIMULATED_ENGINE = "Chaos Console simulated cluster"  # the platform name that `chaos-console sim` reports
 
 
-async def find_lab(wanted: LabSelector) -> DockerLab:
+async def find_lab(selector: LabSelector) -> DockerLab:
     """Return the lab on the engines that were named, else on the docker CLI's. Of several engines some may be away.
 
     Raises NoClusterError if nothing was named and nothing is found, else OpenError and TlsError.
     """
     try:
-        engine_choices = find_engines(wanted.address, wanted.settings)
+        engine_choices = find_engines(selector.address, selector.settings)
     except PlatformError as error:
         raise OpenError(str(error), ExitCode.USAGE) from error
-    is_named = bool(wanted.project) or wanted.must_be_live or any(w.chosen for w in engine_choices)
+    is_named = bool(selector.project) or selector.must_be_live or any(w.chosen for w in engine_choices)
     if not is_named and not _is_engine_listening(engine_choices[0]):
         raise NoClusterError("no Docker engine runs here (there is no socket, or nothing listens on it)")
     engines = [Engine(w) for w in engine_choices]
     try:
-        projects_allowed = await _find_projects(wanted, engines, None if is_named else FIND_TIMEOUT_S)
-        project = _choose_project(wanted, projects_allowed, is_named)
-        lab = await _narrow_to_cluster(await DockerLab.create(engines, project, wanted.settings), wanted)
+        projects_allowed = await _find_projects(selector, engines, None if is_named else FIND_TIMEOUT_S)
+        project = _choose_project(selector, projects_allowed, is_named)
+        lab = await _narrow_to_cluster(await DockerLab.create(engines, project, selector.settings), selector)
         lab.is_simulated = await _are_simulated(engines)
     except Exception as error:
         await asyncio.gather(*(e.close() for e in engines))
@@ -61,30 +61,32 @@ async def _are_simulated(engines: Sequence[Engine]) -> bool:
     return all(SIMULATED_ENGINE in str(response.get("Platform")) for response in responses)
 
 
-async def _narrow_to_cluster(lab: DockerLab, wanted: LabSelector) -> DockerLab:
+async def _narrow_to_cluster(lab: DockerLab, selector: LabSelector) -> DockerLab:
     """Return the lab of the chosen cluster, if the project has several. Raises OpenError, PlatformError."""
-    if not wanted.cluster and not await lab.compose.may_have_several_clusters():
+    if not selector.cluster and not await lab.compose.may_have_several_clusters():
         return lab
     containers = await lab.list_reachable()
     clusters = await list_clusters(lab, containers)
     if not clusters:
-        if wanted.cluster and wanted.cluster not in (c.service for c in containers):
-            raise OpenError(f"--cluster: the project {lab.project} has no component {wanted.cluster!r}", ExitCode.USAGE)
+        if selector.cluster and selector.cluster not in (c.service for c in containers):
+            raise OpenError(
+                f"--cluster: the project {lab.project} has no component {selector.cluster!r}", ExitCode.USAGE
+            )
         return lab
-    chosen_cluster = choose_cluster(clusters, lab.project, wanted.cluster)
+    chosen_cluster = choose_cluster(clusters, lab.project, selector.cluster)
     name = lab.project + MEMBERS_MARK + ",".join(member.service for member in chosen_cluster.members)
-    narrowed_lab = await DockerLab.create(lab.compose.engines.values(), name, wanted.settings)
+    narrowed_lab = await DockerLab.create(lab.compose.engines.values(), name, selector.settings)
     narrowed_lab.compose.hidden = frozenset().union(*(c.components for c in clusters)) - chosen_cluster.components
     return narrowed_lab
 
 
-async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
+async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeout_s: float | None) -> dict[str, bool]:
     """Return the projects on all engines that answer, and whether they allow faults. Raises OpenError if none does."""
 
     async def find_on(engine: Engine) -> dict[str, bool]:
         try:
             async with asyncio.timeout(timeout_s):
-                return await find_projects(engine, build_component_map(wanted.settings))
+                return await find_projects(engine, build_component_map(selector.settings))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"no answer within {timeout_s:g} s"
             place = f"{clean_line(engine.where.url)} ({engine.where.source})"
@@ -106,14 +108,14 @@ async def _find_projects(wanted: LabSelector, engines: Sequence[Engine], timeout
     return is_allowed_by_project
 
 
-def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], named: bool) -> str:
+def _choose_project(selector: LabSelector, projects_allowed: dict[str, bool], named: bool) -> str:
     """Return the requested project. Raises OpenError if there is none, or several candidates."""
-    if wanted.project:
-        if wanted.project in projects_allowed:
-            return wanted.project
+    if selector.project:
+        if selector.project in projects_allowed:
+            return selector.project
         known_projects = ", ".join(sorted(projects_allowed)) or "none"
         raise OpenError(
-            f"no project {wanted.project!r} with TiKV or PD containers runs on this engine (there are: "
+            f"no project {selector.project!r} with TiKV or PD containers runs on this engine (there are: "
             f"{known_projects})"
         )
     candidates = sorted(p for p, ok in projects_allowed.items() if ok) or (sorted(projects_allowed) if named else [])
@@ -133,9 +135,9 @@ def _choose_project(wanted: LabSelector, projects_allowed: dict[str, bool], name
     )
 
 
-def _is_engine_listening(where: EngineEndpoint) -> bool:
+def _is_engine_listening(endpoint: EngineEndpoint) -> bool:
     """Return whether a process listens on a local socket. A socket without access rights counts as present."""
-    path = where.url.removeprefix("unix://")
+    path = endpoint.url.removeprefix("unix://")
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(FIND_TIMEOUT_S)
         try:

@@ -159,11 +159,13 @@ class _EngineWatch:
             self._inspected_at = self._clock.now()
         self._source.publish(self._host, self._containers, self._health.report_ok)
 
-    def _is_unchanged(self, listed: Sequence[Mapping[str, Any]]) -> bool:
+    def _is_unchanged(self, listed_containers: Sequence[Mapping[str, Any]]) -> bool:
         """Return whether the last inspection still holds: it is recent, no event came, and the states are the same."""
         if not self._hears_events or self._clock.now() - self._inspected_at > INSPECT_PERIOD_S * self._pace.get_share():
             return False
-        return {(b.id, b.state) for b in self._containers} == {(str(c["Id"]), str(c.get("State"))) for c in listed}
+        return {(b.id, b.state) for b in self._containers} == {
+            (str(c["Id"]), str(c.get("State"))) for c in listed_containers
+        }
 
     async def _inspect_container(self, container: str) -> InstanceFacts | None:
         try:

@@ -12,16 +12,16 @@ if TYPE_CHECKING:
     from .platform import KubePlatform
 
 
-def _build_address(given: GivenOptions) -> str:
+def _build_address(options: GivenOptions) -> str:
     """Return the address of a cluster on Kubernetes; without a context it is in the current one."""
-    context = given.get("kube", "")
-    namespace = given.get("namespace", "")
-    cluster = given.get("cluster", "")
-    is_cluster_of_pods = cluster and not given.get("project")  # a Compose project may have several clusters too
-    if not ("kube" in given or namespace or is_cluster_of_pods):
+    context = options.get("kube", "")
+    namespace = options.get("namespace", "")
+    cluster = options.get("cluster", "")
+    is_cluster_of_pods = cluster and not options.get("project")  # a Compose project may have several clusters too
+    if not ("kube" in options or namespace or is_cluster_of_pods):
         return ""
-    names_another = any(given.get(name) for name in ("docker_host", "engines", "pd", "project"))
-    if names_another or (given.get("sim") and (context or namespace or cluster)):
+    names_another = any(options.get(name) for name in ("docker_host", "engines", "pd", "project"))
+    if names_another or (options.get("sim") and (context or namespace or cluster)):
         raise OpenError("--kube, --namespace and --cluster name a cluster; no other option may", ExitCode.USAGE)
     if "/" in namespace or "/" in cluster:
         raise OpenError("--namespace and --cluster take plain names", ExitCode.USAGE)

@@ -75,7 +75,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
     ways = PROXY_PERMISSIONS if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
-    missing = [r for r, allowed in zip(permissions, await _review(lab, permissions), strict=True) if not allowed]
+    missing = [r for r, is_allowed in zip(permissions, await _review(lab, permissions), strict=True) if not is_allowed]
     all_there = DoctorCheck("rights", True, f"all {len(permissions)} that the console uses")
     checks = [DoctorCheck("kubernetes", True, server_text), *(_describe_permissions(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
@@ -115,9 +115,9 @@ async def _review(lab: KubeLab, permissions: Sequence[Permission]) -> list[bool]
     return list(await asyncio.gather(*(is_allowed(r) for r in permissions)))
 
 
-def _describe_permissions(missing: Sequence[Permission]) -> list[DoctorCheck]:
+def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[DoctorCheck]:
     by_resource: dict[tuple[str, str, str], list[str]] = {}
-    for permission in missing:
+    for permission in missing_permissions:
         by_resource.setdefault((permission.group, permission.resource, permission.purpose), []).append(permission.verb)
     return [
         DoctorCheck(
@@ -174,16 +174,19 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[Doct
         return ""
 
     errors = dict(zip(OBJECT_KINDS, await asyncio.gather(*(try_kind(k) for k in OBJECT_KINDS)), strict=True))
-    fine = [kind.spec.kind for kind, why in errors.items() if not why]
+    fine = [kind.spec.kind for kind, reason in errors.items() if not reason]
     checks = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
     reasons: dict[str, list[str]] = {}
-    for kind, why in errors.items():
-        if why:
-            reasons.setdefault(why, []).append(kind.spec.kind)
+    for kind, reason in errors.items():
+        if reason:
+            reasons.setdefault(reason, []).append(kind.spec.kind)
     if reasons.pop(_NO_WEBHOOK, None):
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
         checks.append(DoctorCheck("faults", False, _NO_WEBHOOK, remedy))
-    return [*checks, *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {why}") for why, kinds in reasons.items())]
+    return [
+        *checks,
+        *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {reason}") for reason, kinds in reasons.items()),
+    ]
 
 
 async def _check_runtime(lab: KubeLab) -> DoctorCheck:

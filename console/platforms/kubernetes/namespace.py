@@ -171,24 +171,24 @@ class KubePods:
         """Return the last lines of the main container's output."""
         return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
 
-    async def read_last_output(self, ended: InstanceFacts, cap: caps.Cap) -> list[str]:
+    async def read_last_output(self, ended_instance: InstanceFacts, cap: caps.Cap) -> list[str]:
         """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
         try:
-            if not await self._is_restarted(ended):
-                lines = await self._read_end(ended.id, cap, previous=False)
-                if not await self._is_restarted(ended):  # or these were the lines of its successor
+            if not await self._is_restarted(ended_instance):
+                lines = await self._read_end(ended_instance.id, cap, previous=False)
+                if not await self._is_restarted(ended_instance):  # or these were the lines of its successor
                     return lines
-            return await self._read_end(ended.id, cap, previous=True)
+            return await self._read_end(ended_instance.id, cap, previous=True)
         except PlatformError as error:
             if error.missing:
                 return []
             raise
 
-    async def _is_restarted(self, ended: InstanceFacts) -> bool:
-        present = parse_pod(await self.inspect(ended.id), self.permissions)
-        if present.id != ended.id:
-            raise PlatformError(f"the pod {ended.name} was replaced", 404)
-        return present.started_at != ended.started_at
+    async def _is_restarted(self, ended_instance: InstanceFacts) -> bool:
+        present = parse_pod(await self.inspect(ended_instance.id), self.permissions)
+        if present.id != ended_instance.id:
+            raise PlatformError(f"the pod {ended_instance.name} was replaced", 404)
+        return present.started_at != ended_instance.started_at
 
     async def _read_end(self, uid: str, cap: caps.Cap, *, previous: bool) -> list[str]:
         limit = max(cap, caps.KUBE_OBJECT, key=lambda each: each.most_bytes)

@@ -99,13 +99,13 @@ class KubePlatform(Platform[KubeLab]):
     def open_lab(self, lab_id: str, address: str, project: str, settings: Settings) -> KubeLab:
         return KubeLab.create(KubePods.find(address), settings)
 
-    async def find_lab(self, wanted: LabSelector) -> KubeLab:
+    async def find_lab(self, selector: LabSelector) -> KubeLab:
         try:
-            pods = KubePods.find(wanted.address)
+            pods = KubePods.find(selector.address)
         except PlatformError as error:
             raise OpenError(str(error), ExitCode.USAGE) from error
         try:
-            lab = KubeLab.create(pods, wanted.settings)
+            lab = KubeLab.create(pods, selector.settings)
             await _require_one_cluster(lab)
             lab.is_simulated = SIMULATED_API in str(
                 read_mapping(await pods.api.request("GET", "/version")).get("gitVersion")
@@ -136,9 +136,9 @@ class KubePlatform(Platform[KubeLab]):
         except PlatformError as error:
             return [DoctorCheck("kubernetes", False, str(error))]
 
-    async def sweep_helpers(self, lab: KubeLab, live: Collection[str]) -> Sweep:
+    async def sweep_helpers(self, lab: KubeLab, live_ids: Collection[str]) -> Sweep:
         swept: Sweep = []
-        for chaos, orphan in await _list_orphans(lab, live):
+        for chaos, orphan in await _list_orphans(lab, live_ids):
             spec = read_mapping(chaos.get("spec"))
             one_shot = spec.get("action") == "container-kill"
             try:
@@ -149,8 +149,8 @@ class KubePlatform(Platform[KubeLab]):
                 swept.append((orphan, ""))
         return swept
 
-    async def find_orphans(self, lab: KubeLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-        return [(orphan, "") for _, orphan in await _list_orphans(lab, live)]
+    async def find_orphans(self, lab: KubeLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
+        return [(orphan, "") for _, orphan in await _list_orphans(lab, live_ids)]
 
 
 async def _require_one_cluster(lab: KubeLab) -> None:
@@ -170,11 +170,13 @@ async def _require_one_cluster(lab: KubeLab) -> None:
         )
 
 
-async def _list_orphans(lab: KubeLab, live: Collection[str]) -> list[tuple[Mapping[str, Any], Orphan]]:
+async def _list_orphans(lab: KubeLab, live_ids: Collection[str]) -> list[tuple[Mapping[str, Any], Orphan]]:
     orphans = []
     for chaos in await chaos_objects.list_objects(lab.pods):
         metadata = read_mapping(chaos.get("metadata"))
         injection = str(read_mapping(metadata.get("labels")).get(chaos_objects.INJECTION_LABEL, ""))
-        if injection not in live and not chaos_objects.is_of_another(lab, read_mapping(metadata.get("annotations"))):
+        if injection not in live_ids and not chaos_objects.is_of_another(
+            lab, read_mapping(metadata.get("annotations"))
+        ):
             orphans.append((chaos, Orphan("object", "", str(metadata.get("name")), injection)))
     return orphans

@@ -92,7 +92,10 @@ def parse_pod(pod: Mapping[str, Any], permissions: Mapping[str, str]) -> Instanc
 
 
 def _find_reason(
-    status: Mapping[str, Any], container: Mapping[str, Any], waiting: Mapping[str, Any], last: Mapping[str, Any]
+    status: Mapping[str, Any],
+    container: Mapping[str, Any],
+    waiting_state: Mapping[str, Any],
+    last_state: Mapping[str, Any],
 ) -> str:
     """Return why a container does not run, unless its program has ended with a code of its own."""
     if _PAUSE_IMAGE.search(str(container.get("image"))):  # the code is then that of the kubelet's failure to start it
@@ -104,12 +107,12 @@ def _find_reason(
     for verb, cause in (
         ("is Pending", unscheduled_condition),
         ("was ended", status if status.get("phase") == "Failed" else {}),
-        ("cannot start", waiting if waiting.get("reason") not in _BASELINE_WAITS else {}),
-        ("cannot start", last if last.get("reason") in ("StartError", "ContainerCannotRun") else {}),
+        ("cannot start", waiting_state if waiting_state.get("reason") not in _BASELINE_WAITS else {}),
+        ("cannot start", last_state if last_state.get("reason") in ("StartError", "ContainerCannotRun") else {}),
     ):
         if cause.get("reason"):
             return f"{verb} ({': '.join(str(cause[key]) for key in ('reason', 'message') if cause.get(key))})"
-    return "is Pending" if status.get("phase") == "Pending" and not last else ""
+    return "is Pending" if status.get("phase") == "Pending" and not last_state else ""
 
 
 def _read_limits(container: Mapping[str, Any]) -> dict[str, int]:

@@ -111,8 +111,8 @@ class PodSource:
                 self._change_event.set()
         return version
 
-    async def _read_changes(self, asked: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
-        async with self._pods.api.open("GET", self._pods.path, parameters=asked) as response:
+    async def _read_changes(self, query: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
+        async with self._pods.api.open("GET", self._pods.path, parameters=query) as response:
             if response.status_code == GONE_STATUS:
                 raise OutdatedError
             if response.status_code == TOO_MANY_REQUESTS:  # a new list would burden the server more

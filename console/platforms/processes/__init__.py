@@ -23,14 +23,14 @@ def _describe_nearby() -> str:
     return describe_running() if _is_local_supported() else ""
 
 
-def _build_address(given: GivenOptions) -> str:
-    if "local" not in given and "tiup" not in given:
+def _build_address(options: GivenOptions) -> str:
+    if "local" not in options and "tiup" not in options:
         return ""
-    if len(given) > 1:
+    if len(options) > 1:
         raise OpenError("--local and --tiup each name a cluster; no other option may", ExitCode.USAGE)
-    if "local" in given and not _is_local_supported():
+    if "local" in options and not _is_local_supported():
         raise OpenError("--local needs Linux; use --pd URL to watch this cluster, or a lab in Docker", ExitCode.USAGE)
-    return f"{LOCAL_SCHEME}{given['local']}" if "local" in given else f"{TIUP_SCHEME}{given['tiup']}"
+    return f"{LOCAL_SCHEME}{options['local']}" if "local" in options else f"{TIUP_SCHEME}{options['tiup']}"
 
 
 TRAITS = Traits(

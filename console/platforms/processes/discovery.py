@@ -179,7 +179,7 @@ def _may_be_server(pid: int) -> bool:
         os.close(file)
 
 
-def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
+def find_servers(known_processes: frozenset[ProcessId] = frozenset()) -> list[LocalServer]:
     """Return the servers that run outside containers, except known ones, in the order of their addresses.
 
     A microservice of PD has the role OTHER, and the name of its service.
@@ -190,7 +190,7 @@ def find_servers(known: frozenset[ProcessId] = frozenset()) -> list[LocalServer]
             if not _may_be_server(pid):
                 continue
             process = psutil.Process(pid)
-            if identify_process(process) not in known and (server := _read_if_server(process)):
+            if identify_process(process) not in known_processes and (server := _read_if_server(process)):
                 servers.append(server)
     return sorted(servers, key=lambda server: server.instance.dialled)
 
@@ -249,8 +249,8 @@ def describe_running() -> str:
 def _is_in_container(pid: int) -> bool:
     """Return whether a process has other process numbers or another network than this one."""
 
-    def count_numbers(whose: object) -> int:
-        lines = Path(f"/proc/{whose}/status").read_text(errors="replace").splitlines()
+    def count_numbers(owner: object) -> int:
+        lines = Path(f"/proc/{owner}/status").read_text(errors="replace").splitlines()
         return sum(len(line.split()) for line in lines if line.startswith("NSpid:"))
 
     with contextlib.suppress(OSError):  # the network of another user's process is not told
@@ -312,37 +312,37 @@ def _find_config(options: Mapping[str, str]) -> str:
     return _read_first(options, ("config", "C", "config-file"))
 
 
-def _read_first(given: Mapping[str, str], places: Sequence[str]) -> str:
-    return next((given[place] for place in places if given.get(place)), "")
+def _read_first(options: Mapping[str, str], places: Sequence[str]) -> str:
+    return next((options[place] for place in places if options.get(place)), "")
 
 
-def _read_addresses(role: Role, given: Mapping[str, str]) -> ServerSpec:
+def _read_addresses(role: Role, options: Mapping[str, str]) -> ServerSpec:
     """Return a server with its addresses alone. Others dial what it advertises; the console asks where it listens."""
     default_port = role.traits.client_port or role.traits.port
-    advertised_host = _read_first(given, _HOST_PLACES)
-    own_host = given.get("host", "")
-    client = complete_address(_read_first(given, _CLIENT_PLACES), advertised_host, default_port)
-    listen_address = complete_address(_read_first(given, _LISTENING_PLACES), own_host, default_port)
-    status_host = _read_first(given, ("status-host", "status.status-host")) or own_host
-    status = complete_address(_read_first(given, _STATUS_PLACES), status_host, role.traits.port)
+    advertised_host = _read_first(options, _HOST_PLACES)
+    own_host = options.get("host", "")
+    client = complete_address(_read_first(options, _CLIENT_PLACES), advertised_host, default_port)
+    listen_address = complete_address(_read_first(options, _LISTENING_PLACES), own_host, default_port)
+    status_host = _read_first(options, ("status-host", "status.status-host")) or own_host
+    status = complete_address(_read_first(options, _STATUS_PLACES), status_host, role.traits.port)
     if role is Role.TICDC:
         status = listen_address
     dial_addresses = [client]
     if role is Role.PD:
-        dial_addresses.append(complete_address(_read_first(given, _PEER_PLACES), "", PD_PEER_PORT))
-    named = [text for place in _ALIAS_PLACES for text in given.get(place, "").split(",") if text]
+        dial_addresses.append(complete_address(_read_first(options, _PEER_PLACES), "", PD_PEER_PORT))
+    named = [text for place in _ALIAS_PLACES for text in options.get(place, "").split(",") if text]
     aliases = dict.fromkeys((listen_address, *(complete_address(text, "", role.traits.port) for text in named)))
     return ServerSpec("", role, tuple(dial_addresses), status, listening=listen_address, aliases=tuple(aliases))
 
 
-def _list_pd_addresses(instance: ServerSpec, given: Mapping[str, str]) -> tuple[str, ...]:
+def _list_pd_addresses(instance: ServerSpec, options: Mapping[str, str]) -> tuple[str, ...]:
     """Return the addresses by which a server knows its PD; none for a TiDB with a storage of its own."""
     if instance.role is Role.PD:
         return tuple(dict.fromkeys((instance.dialled[0], *instance.aliases)))
-    pd_option = _read_first(given, _PD_PLACES)
+    pd_option = _read_first(options, _PD_PLACES)
     if instance.role is Role.TIDB:
-        pd_option = given.get("path", "").partition("?")[0]
-        if given.get("store", "").lower() != "tikv" or not pd_option:
+        pd_option = options.get("path", "").partition("?")[0]
+        if options.get("store", "").lower() != "tikv" or not pd_option:
             return ()
     return tuple(complete_address(address, "", Role.PD.traits.port) for address in pd_option.split(","))
 

@@ -80,7 +80,8 @@ class Inventory:
             notes.append(f"new in meta.yaml, and not started yet: {self._name_all(self._unstarted_ids)}")
         if self._closed_addresses and not self._open_addresses:
             notes.append(
-                f"units run, and none of their ports is open from this machine (tried: {', '.join(self._closed_addresses)}); "
+                f"units run, and none of their ports is open from this machine "
+                f"(tried: {', '.join(self._closed_addresses)}); "
                 "open them in the firewall, or run the console on one of the hosts"
             )
         if self._file_failure:

@@ -75,10 +75,10 @@ class ProcessLab(Lab, ProcessControl):
     def find_local_user(self, instance: ServerSpec) -> User | None:
         """Return the user of a server on this machine; None on another host, where the login is that user."""
 
-    async def _read_file_end(self, instance: ServerSpec, path: str, offset: int, most: int) -> FileEnd | None:
+    async def _read_file_end(self, instance: ServerSpec, path: str, offset: int, max_bytes: int) -> FileEnd | None:
         if user := self.find_local_user(instance):
-            return await asyncio.to_thread(read_local_end, user, path, offset, most)
-        return await read_remote_end(self.get_shell(instance.host), path, offset, most)
+            return await asyncio.to_thread(read_local_end, user, path, offset, max_bytes)
+        return await read_remote_end(self.get_shell(instance.host), path, offset, max_bytes)
 
     async def find_data_device(self, instance: ServerSpec) -> str:
         """Return `MAJOR:MINOR` of the device with a server's data; empty if it is not known. Raises PlatformError."""
@@ -180,13 +180,13 @@ class ProcessLab(Lab, ProcessControl):
         """Return the users of the servers on this machine, if any process here could pass for one of them."""
         return []
 
-    def set_allowed(self, is_allowed: bool, who: str) -> None:
+    def set_allowed(self, is_allowed: bool, actor: str) -> None:
         """Record or withdraw the operator's consent. Raises OSError."""
         if not is_allowed:
             self._consent_path.unlink(missing_ok=True)
             return
         users = sorted({user.uid for user in self.list_users()})
-        consent = {"who": who, "at": time.time(), "users": users or None}
+        consent = {"who": actor, "at": time.time(), "users": users or None}
         write_whole(self._consent_path, json.dumps(consent).encode())
 
     def build_labels(self) -> dict[str, str]:
@@ -278,27 +278,27 @@ def parse_blocks(text: str) -> list[dict[str, str]]:
     return blocks[:-1]
 
 
-def read_limits(shown: Mapping[str, str]) -> dict[str, int]:
+def read_limits(properties: Mapping[str, str]) -> dict[str, int]:
     """Return the limits that `SHOW_LIMITS` has printed, by the names that a flight record has; 0 is none."""
-    quota, _, period = shown.get("cpu.max", "").partition(" ")
-    memory = parse_int(shown.get("memory.max") or shown.get("memory.limit_in_bytes")) or 0
+    quota, _, period = properties.get("cpu.max", "").partition(" ")
+    memory = parse_int(properties.get("memory.max") or properties.get("memory.limit_in_bytes")) or 0
     return {
-        "CpuQuota": max(0, parse_int(quota or shown.get("cpu.cfs_quota_us")) or 0),
-        "CpuPeriod": parse_int(period or shown.get("cpu.cfs_period_us")) or 0,
+        "CpuQuota": max(0, parse_int(quota or properties.get("cpu.cfs_quota_us")) or 0),
+        "CpuPeriod": parse_int(period or properties.get("cpu.cfs_period_us")) or 0,
         "Memory": memory if memory < NO_LIMIT else 0,
     }
 
 
-def emit_usage(sink: SourceSink, name: str, cpu_s: float, memory: int, shown: Mapping[str, str]) -> None:
+def emit_usage(sink: SourceSink, name: str, cpu_s: float, memory: int, properties: Mapping[str, str]) -> None:
     """Emit the CPU time and the memory of a process, with what `SHOW_LIMITS` has printed."""
-    throttled_us = parse_int(shown.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
-    throttled_ns = parse_int(shown.get("throttled_time")) or 1000 * throttled_us
+    throttled_us = parse_int(properties.get("throttled_usec")) or 0  # of version 2; version 1 counts nanoseconds
+    throttled_ns = parse_int(properties.get("throttled_time")) or 1000 * throttled_us
     counters = {
         "cpu_total_ns": int(cpu_s * 1e9),
         "mem": memory,
-        "mem_limit": read_limits(shown)["Memory"],
+        "mem_limit": read_limits(properties)["Memory"],
         "throttled_ns": throttled_ns,
-        "throttled_periods": parse_int(shown.get("nr_throttled")) or 0,
-        "disk_written": parse_int(shown.get("write_bytes")) or 0,
+        "throttled_periods": parse_int(properties.get("nr_throttled")) or 0,
+        "disk_written": parse_int(properties.get("write_bytes")) or 0,
     }
     sink.emit(Observation(sink.clock.now(), PLATFORM, f"stats/{name}", counters))

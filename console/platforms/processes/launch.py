@@ -73,13 +73,23 @@ def start_again(server: LocalServer) -> LocalServer:
         raise PlatformError("it has ended at once") from error
 
 
-def _run_like(server: LocalServer, script: str, more: tuple[str, ...] | list[str], *, joins_groups: bool) -> str:
+def _run_like(
+    server: LocalServer, script: str, extra_arguments: tuple[str, ...] | list[str], *, joins_groups: bool
+) -> str:
     playground = str(server.playground.process.pid) if server.playground else ""
     errors = server.output or os.devnull
     is_of_old_roster = server.standard_output is None  # which knew one file for both
     output = errors if is_of_old_roster else (server.standard_output or os.devnull)
     program_name = server.command[0]
-    arguments = [server.folder, server.program or program_name, output, errors, playground, program_name, *more]
+    arguments = [
+        server.folder,
+        server.program or program_name,
+        output,
+        errors,
+        playground,
+        program_name,
+        *extra_arguments,
+    ]
     prepare = None
     if server.settings is not None:
         libc = ctypes.CDLL(None, use_errno=True)
@@ -169,13 +179,13 @@ def _list_confinements(pid: int, uid: int) -> Iterator[str]:
         yield "it has an AppArmor profile"
 
 
-def _has_other_capabilities(status: Mapping[str, str], own: Mapping[str, str], uid: int) -> bool:
-    if int(own["CapBnd"], 16) & ~int(status["CapBnd"], 16):
+def _has_other_capabilities(status: Mapping[str, str], own_status: Mapping[str, str], uid: int) -> bool:
+    if int(own_status["CapBnd"], 16) & ~int(status["CapBnd"], 16):
         return True
     if uid == 0:
-        return status["CapEff"] != own["CapEff"]
+        return status["CapEff"] != own_status["CapEff"]
     # The capabilities of its program's file come back with it; ambient ones are inherited.
-    inherited_capabilities = "0" if os.geteuid() == 0 else own.get("CapAmb", "0")
+    inherited_capabilities = "0" if os.geteuid() == 0 else own_status.get("CapAmb", "0")
     return bool(int(status.get("CapAmb", "0"), 16) & ~int(inherited_capabilities, 16))
 
 

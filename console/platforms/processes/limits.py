@@ -196,12 +196,18 @@ async def _read_group(lab: ProcessLab, target: InstanceFacts, word: FaultWord) -
     return blocks[0] if blocks else {}
 
 
-def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, shown: dict[str, str]) -> LimitUndo | None:
+def _plan_unit_limit(
+    plan: LimitUndo, word: FaultWord, spec: InjectionSpec, properties: dict[str, str]
+) -> LimitUndo | None:
     """Return the plan for a service of the system that has only this process and no such limit; None for any other."""
-    unit = find_unit(shown["group"])
-    if unit is None or unit.manager_uid is not None or "systemd" not in shown or "known" not in shown:
+    unit = find_unit(properties["group"])
+    if unit is None or unit.manager_uid is not None or "systemd" not in properties or "known" not in properties:
         return None
-    if shown["processes"] != "1" or not shown["group"].endswith(f"/{unit.name}") or word not in _UNIT_PROPERTIES:
+    if (
+        properties["processes"] != "1"
+        or not properties["group"].endswith(f"/{unit.name}")
+        or word not in _UNIT_PROPERTIES
+    ):
         return None
     if word is FaultWord.CPU:
         percent = max(1, round(spec.params["percent"]))  # old versions take no fraction
@@ -209,12 +215,12 @@ def _plan_unit_limit(plan: LimitUndo, word: FaultWord, spec: InjectionSpec, show
         limit = f"{percent * DEFAULT_PERIOD_US // 100} {DEFAULT_PERIOD_US}"
     else:
         rate = int(spec.params["kilobytes"] * 1024)
-        setting = f"/dev/block/{shown['disk']} {rate}"
-        limit = f"{shown['disk']} wbps={rate}"
+        setting = f"/dev/block/{properties['disk']} {rate}"
+        limit = f"{properties['disk']} wbps={rate}"
     return {
         **plan,
         "unit": unit.name,
-        "group": shown["group"],
+        "group": properties["group"],
         "property": _UNIT_PROPERTIES[word],
         "setting": setting,
         "limit": limit,
@@ -230,16 +236,16 @@ def _quote_file(undo: LimitUndo) -> str:
 
 
 def _format_limit(
-    word: FaultWord, spec: InjectionSpec, shown: dict[str, str], *, is_v2: bool, is_alone: bool
+    word: FaultWord, spec: InjectionSpec, properties: dict[str, str], *, is_v2: bool, is_alone: bool
 ) -> _LimitText:
     if word is FaultWord.CPU:
-        own_period = parse_int(shown.get("period")) if is_alone else None  # a new group has the default
+        own_period = parse_int(properties.get("period")) if is_alone else None  # a new group has the default
         period = own_period or DEFAULT_PERIOD_US
         quota = int(period * spec.params["percent"] / 100)
         return _LimitText(f"{quota} {period}" if is_v2 else str(quota))
     if word is FaultWord.MEMORY:
         return _LimitText(str(int(spec.params["megabytes"]) << 20))
-    disk = shown["disk"]
+    disk = properties["disk"]
     rate = int(spec.params["kilobytes"] * 1024)
     if is_v2:
         return _LimitText(f"{disk} wbps={rate}", f"{disk} wbps=max")

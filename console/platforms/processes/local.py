@@ -103,17 +103,20 @@ class LocalLab(lab.ProcessLab):
         return await self.list_instances()
 
     async def _list_servers(
-        self, urgent_search_period_s: float, published: Sequence[InstanceFacts] = ()
+        self, urgent_search_period_s: float, published_instances: Sequence[InstanceFacts] = ()
     ) -> list[InstanceFacts]:
         """Return the servers, after a search for new ones if that is due.
 
         Args:
             urgent_search_period_s: The time between two searches while a server is dead.
-            published: The last list. How one of its processes has ended is told before a successor is looked for.
+            published_instances: The last list. How one of its processes has ended is told before a successor is looked
+                for.
         """
         async with self._inventory.lock:
             listed_instances = await asyncio.to_thread(self._read_facts)
-            has_new_end = {c.id for c in published if c.running} & {c.id for c in listed_instances if not c.running}
+            has_new_end = {c.id for c in published_instances if c.running} & {
+                c.id for c in listed_instances if not c.running
+            }
             is_complete = listed_instances and all(c.running for c in listed_instances)
             period_s = SEARCH_PERIOD_S if is_complete else urgent_search_period_s
             if has_new_end or time.monotonic() - self._searched_at < period_s:
@@ -122,12 +125,12 @@ class LocalLab(lab.ProcessLab):
             await self._inventory.search(self._find_covered_users, may_change_user=self.sees_all_users)
             return await asyncio.to_thread(self._read_facts)
 
-    def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int] | None:
+    def _find_covered_users(self, known_servers: Iterable[LocalServer]) -> frozenset[int] | None:
         """Return the users whose processes may join the cluster; None for all."""
         if self.sees_all_users or not self.is_allowed:
             return None
         users = self.read_allowed_users()
-        if users is None and (seen_uids := frozenset(server.owner.uid for server in known)):
+        if users is None and (seen_uids := frozenset(server.owner.uid for server in known_servers)):
             self.limit_consent(seen_uids)
             return seen_uids
         return users
@@ -193,14 +196,14 @@ class LocalLab(lab.ProcessLab):
             await sink.clock.sleep(membership.DEPARTURE_PERIOD_S)
             await self._inventory.drop_departed(self._servers_before_fault)
 
-    def _forget_changed(self, publisher: ListPublisher, listed: Sequence[InstanceFacts]) -> None:
+    def _forget_changed(self, publisher: ListPublisher, listed_instances: Sequence[InstanceFacts]) -> None:
         """Make the session forget a server that has left, and one whose status port another has taken."""
-        now = {c.id: c for c in listed}
-        for before in publisher.last:
-            if before.id not in now and self._inventory.has_departed(before.id):
-                publisher.remove(before.service)
-            elif before.id in now and before.published and not now[before.id].published:
-                publisher.forget(before.service)
+        now = {c.id: c for c in listed_instances}
+        for old_facts in publisher.last:
+            if old_facts.id not in now and self._inventory.has_departed(old_facts.id):
+                publisher.remove(old_facts.service)
+            elif old_facts.id in now and old_facts.published and not now[old_facts.id].published:
+                publisher.forget(old_facts.service)
 
     async def _follow_processes(self, watch: ProcessWatch, publisher: ListPublisher, sink: SourceSink) -> None:
         due = 0.0
@@ -226,20 +229,20 @@ class LocalLab(lab.ProcessLab):
             wait_s = min(due - sink.clock.now(), period_s)
             await self._wait_for_change(watch, {c.pid for c in running if c.paused}, wait_s)
 
-    async def _wait_for_change(self, watch: ProcessWatch, paused: set[int], seconds: float) -> None:
+    async def _wait_for_change(self, watch: ProcessWatch, paused_pids: set[int], seconds: float) -> None:
         until = time.monotonic() + seconds
         while True:
             await watch.wait_for_end(calculate_beat_delay(BEAT_S))
-            if time.monotonic() >= until or watch.list_paused() != paused:
+            if time.monotonic() >= until or watch.list_paused() != paused_pids:
                 return
             if any(life.log.has_news() for life in list(self._lives.values())):
                 return
 
-    async def _read_usage(self, running: Sequence[InstanceFacts], sink: SourceSink) -> None:
-        script = f"for pid in {' '.join(str(c.pid) for c in running)}; do {lab.SHOW_LIMITS}echo '#'; done"
+    async def _read_usage(self, running_instances: Sequence[InstanceFacts], sink: SourceSink) -> None:
+        script = f"for pid in {' '.join(str(c.pid) for c in running_instances)}; do {lab.SHOW_LIMITS}echo '#'; done"
         blocks = lab.parse_blocks(await self.shells[""].run(script)) if sys.platform == "linux" else []
         lives = {process.pid: life for process, life in list(self._lives.items()) if life.is_oom_killed is None}
-        for number, container in enumerate(running):
+        for number, container in enumerate(running_instances):
             shown_block = blocks[number] if number < len(blocks) else {}
             with contextlib.suppress(psutil.Error, KeyError):
                 process = psutil.Process(container.pid)
@@ -401,9 +404,9 @@ class LocalLab(lab.ProcessLab):
                 self._inventory.servers[server.instance.id] = await asyncio.to_thread(launch.start_again, server)
                 await self._inventory.store()
 
-    async def _wait_for_successor(self, ended: LocalServer) -> None:
+    async def _wait_for_successor(self, ended_server: LocalServer) -> None:
         deadline = time.monotonic() + DEADLINE_S
-        while self._inventory.get_server(ended.instance.id).process == ended.process:
+        while self._inventory.get_server(ended_server.instance.id).process == ended_server.process:
             if time.monotonic() > deadline:
                 raise PlatformError(f"its supervisor has started no process within {DEADLINE_S:g} s")
             await asyncio.sleep(BEAT_S)

@@ -58,7 +58,7 @@ async def find_local_lab(tag: str, tls: TlsAccess) -> LocalLab:
 
 
 async def _place_servers(
-    client: PdClient, found: Sequence[LocalServer], tag: str
+    client: PdClient, found_servers: Sequence[LocalServer], tag: str
 ) -> tuple[list[_PlacedServer], list[str]]:
     """Return the servers whose cluster is known by a roster or by their own word, and why members have not told it."""
     stored = {
@@ -66,9 +66,11 @@ async def _place_servers(
         for path in get_cluster_folder().glob("*.json")
         for server in read_roster(path.stem)
     }
-    stored |= {server.process: _PlacedServer(name, server) for server in found if (name := find_scratch_name(server))}
-    placed_instances = [stored[server.process] for server in found if server.process in stored]
-    new = [server for server in found if server.instance.role is Role.PD and server.process not in stored]
+    stored |= {
+        server.process: _PlacedServer(name, server) for server in found_servers if (name := find_scratch_name(server))
+    }
+    placed_instances = [stored[server.process] for server in found_servers if server.process in stored]
+    new = [server for server in found_servers if server.instance.role is Role.PD and server.process not in stored]
     located_instances = {server.process: await asyncio.to_thread(locate_instance, server) for server in new}
     responses = await asyncio.gather(*(request_cluster_id(client, located_instances[server.process]) for server in new))
     placed_instances += _pair_responses(new, responses)
@@ -87,19 +89,19 @@ def _pair_responses(members: Sequence[LocalServer], responses: Sequence[ClusterI
     return [_PlacedServer(response.cluster_id, member) for member, response in pairs if response.cluster_id]
 
 
-def _map_tags(placed: Sequence[_PlacedServer]) -> dict[str, str]:
+def _map_tags(placed_servers: Sequence[_PlacedServer]) -> dict[str, str]:
     """Return the tag of each cluster by its id; empty outside a playground."""
-    tags = {cluster_id: "" for cluster_id, _ in placed}
-    return tags | {cluster_id: server.playground.tag for cluster_id, server in placed if server.playground}
+    tags = {cluster_id: "" for cluster_id, _ in placed_servers}
+    return tags | {cluster_id: server.playground.tag for cluster_id, server in placed_servers if server.playground}
 
 
-def _choose_clusters(tags: dict[str, str], wanted: str) -> list[str]:
-    return [cluster_id for cluster_id, tag in tags.items() if wanted in ("", tag, cluster_id)]
+def _choose_clusters(tags: dict[str, str], selector: str) -> list[str]:
+    return [cluster_id for cluster_id, tag in tags.items() if selector in ("", tag, cluster_id)]
 
 
-def _describe_absence(found: Sequence[LocalServer]) -> str:
+def _describe_absence(found_servers: Sequence[LocalServer]) -> str:
     start = "no program with the name pd-server runs on this machine outside containers"
-    if address := next((address for server in found for address in server.pd), ""):
+    if address := next((address for server in found_servers for address in server.pd), ""):
         remedy = f"`--pd {address}` watches their cluster, and `--tiup NAME` opens one of several hosts"
         return clean_line(f"{start}, and its other servers name PD at {address}; {remedy}", 600)
     return f"{start}; `tiup playground --kv 3 --pd 3 --tag lab` starts a cluster"

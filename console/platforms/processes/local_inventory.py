@@ -43,7 +43,9 @@ class LocalInventory:
 
     def has_departed(self, server_id: str) -> bool:
         """Return whether PD has taken a server out, and no other has its place."""
-        return server_id not in self.servers and any(server_id == gone.id for gone in self._departed_servers.values())
+        return server_id not in self.servers and any(
+            server_id == departed_server.id for departed_server in self._departed_servers.values()
+        )
 
     def list_notes(self) -> list[str]:
         """Return a message for each kind of server that runs here, and that the console cannot watch in full."""
@@ -98,24 +100,26 @@ class LocalInventory:
     def _merge_roster(self) -> dict[str, LocalServer]:
         """Return the known servers, with what other consoles have stored of those that do not run."""
         servers = dict(self.servers)
-        for stored in read_roster(self._cluster_id):
-            if stored.process in self._departed_servers:
+        for stored_server in read_roster(self._cluster_id):
+            if stored_server.process in self._departed_servers:
                 continue
-            own_server = servers.get(stored.instance.id)
-            if own_server is None or (own_server.process != stored.process and not own_server.process.find_process()):
-                servers[stored.instance.id] = discovery.examine_server(stored)
+            own_server = servers.get(stored_server.instance.id)
+            if own_server is None or (
+                own_server.process != stored_server.process and not own_server.process.find_process()
+            ):
+                servers[stored_server.instance.id] = discovery.examine_server(stored_server)
         return servers
 
     async def _list_members(
-        self, running: Sequence[LocalServer], found: Sequence[LocalServer], known_ids: Collection[str]
+        self, running_servers: Sequence[LocalServer], found_servers: Sequence[LocalServer], known_ids: Collection[str]
     ) -> list[LocalServer]:
         """Return the members of this cluster's PD that run here.
 
         A new process at a known address is that member only while another member still runs. Otherwise it may be of
         another cluster on the same ports, and has to tell its cluster id.
         """
-        members = [server for server in running if server.instance.role is Role.PD]
-        for server in found:
+        members = [server for server in running_servers if server.instance.role is Role.PD]
+        for server in found_servers:
             if server.instance.role is not Role.PD:
                 continue
             is_back = bool(members) and server.instance.id in known_ids
@@ -138,14 +142,14 @@ class LocalInventory:
             await pd.request_members()
         return pd
 
-    async def drop_departed(self, spared: Collection[str], *, doubts_all: bool = False) -> None:
+    async def drop_departed(self, spared_ids: Collection[str], *, doubts_all: bool = False) -> None:
         """Drop the servers that PD has taken out of the cluster.
 
         Args:
-            spared: The ids of servers that stay in any case, because a revert needs them.
+            spared_ids: The ids of servers that stay in any case, because a revert needs them.
             doubts_all: Whether PD is also asked about the servers that run.
         """
-        servers = [server for server in self.servers.values() if server.instance.id not in spared]
+        servers = [server for server in self.servers.values() if server.instance.id not in spared_ids]
         running = [server for server in servers if server.process.find_process()]
         members = [self.ports.get_instance(server) for server in running if server.instance.role is Role.PD]
         # A store that the console has added may be on its way into PD's list, so it is doubted only once it has ended.
@@ -178,14 +182,14 @@ class _OwnPd:
         self,
         client: PdClient,
         members: Sequence[LocalServer],
-        known: Iterable[LocalServer],
+        known_servers: Iterable[LocalServer],
         candidates: Iterable[LocalServer],
     ) -> None:
         self._client = client
         self._members = members  # those that run here
         self._located_members: list[ServerSpec] = []  # the same, at the ports that they hold
         self._names: list[str] = []  # PD's own, of all its members
-        self._addresses = _list_member_addresses((*members, *known))
+        self._addresses = _list_member_addresses((*members, *known_servers))
         # Those of members here that belong to other clusters.
         self._foreign_addresses = _list_member_addresses(s for s in candidates if s not in members) - self._addresses
 
@@ -251,8 +255,8 @@ def _read_own_name(instance: ServerSpec) -> str:
     return name if re.fullmatch(rf"{instance.role.traits.family}\d+", name) else ""
 
 
-def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: set[str]) -> None:
-    """A server keeps its name and its playground. A new one takes its own name, else one that is not `reserved`."""
+def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved_names: set[str]) -> None:
+    """A server keeps its name and its playground. A new one takes its own name, else one outside `reserved_names`."""
     before = servers.get(server.instance.id)
     if before is not None and before.process.find_process():
         return  # it wants an address that is taken, and will end
@@ -261,7 +265,7 @@ def _add_server(servers: dict[str, LocalServer], server: LocalServer, reserved: 
     if before is not None:
         name = before.instance.name
     elif not name or name in taken_names:
-        name = membership.find_free_name(server.instance.role, taken_names | reserved)
+        name = membership.find_free_name(server.instance.role, taken_names | reserved_names)
     playground = server.playground or (before.playground if before else None)
     servers[server.instance.id] = replace(server, instance=replace(server.instance, name=name), playground=playground)
 

@@ -56,34 +56,36 @@ PAGE_BYTES = caps.LAST_OUTPUT.most_bytes  # the response of a host has a limit
 FileReader = Callable[[ServerSpec, str, int, int], Awaitable[FileEnd | None]]
 
 
-async def read_remote_end(shell: Shell, path: str, offset: int, most: int) -> FileEnd | None:
-    """Return up to `most` bytes of a file's end that lie behind an offset, as the user of a shell; None if there is no
-    such file. One that is shorter than the offset has been rotated. Raises PlatformError."""
-    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=min(most, PAGE_BYTES)))
+async def read_remote_end(shell: Shell, path: str, offset: int, max_bytes: int) -> FileEnd | None:
+    """Return up to `max_bytes` bytes of a file's end that lie behind an offset, as the user of a shell; None if there
+    is no such file. One that is shorter than the offset has been rotated. Raises PlatformError."""
+    output = await shell.run(_PRINT_END.format(file=quote(path), offset=offset, most=min(max_bytes, PAGE_BYTES)))
     if not output:
         return None
     size, _, rest = output.partition("\n")
     written, _, text = rest.partition("\n")
     end = FileEnd(parse_int(size) or 0, _parse_seconds(written), text)
     is_rotated = end.size < offset
-    start = max(0 if is_rotated else offset, end.size - most)
+    start = max(0 if is_rotated else offset, end.size - max_bytes)
     last_page = end.size - PAGE_BYTES
     pages = []
-    for first in range(start, last_page, PAGE_BYTES):
-        script = _PRINT_PAGE.format(file=quote(path), first=first + 1, most=min(PAGE_BYTES, last_page - first))
+    for page_start in range(start, last_page, PAGE_BYTES):
+        script = _PRINT_PAGE.format(
+            file=quote(path), first=page_start + 1, most=min(PAGE_BYTES, last_page - page_start)
+        )
         pages.append(await shell.run(script))
     return end._replace(text="".join([*pages, text]))
 
 
-def read_local_end(user: User, path: str, offset: int, most: int) -> FileEnd | None:
+def read_local_end(user: User, path: str, offset: int, max_bytes: int) -> FileEnd | None:
     """Return the same as `read_remote_end` of a file of this machine, as a user. It blocks."""
     try:
         with open(open_as(user, path), "rb") as file:
             status = os.fstat(file.fileno())
             is_rotated = status.st_size < offset
             start = 0 if is_rotated else offset
-            file.seek(max(start, status.st_size - most))
-            return FileEnd(status.st_size, status.st_mtime, file.read(most).decode(errors="replace"))
+            file.seek(max(start, status.st_size - max_bytes))
+            return FileEnd(status.st_size, status.st_mtime, file.read(max_bytes).decode(errors="replace"))
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -106,10 +108,10 @@ class LogFiles:
         self._get_instance = get_instance
         self._marks: dict[str, list[_Mark]] = {}  # by server: of its present process, and of the one before
 
-    async def mark_processes(self, listed: Iterable[InstanceFacts]) -> None:
+    async def mark_processes(self, listed_instances: Iterable[InstanceFacts]) -> None:
         """Note where the output of each new process begins."""
         new = []
-        for facts in listed:
+        for facts in listed_instances:
             if not facts.pid:
                 continue
             if mark := self._find_mark(facts):

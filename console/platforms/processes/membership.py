@@ -145,30 +145,36 @@ async def list_sql_addresses(pd: PdClient, members: Iterable[ServerSpec]) -> set
 
 
 async def read_membership(
-    pd: PdClient, members: Sequence[ServerSpec], doubted: Sequence[ServerSpec], leaving: Collection[str] = ()
+    pd: PdClient,
+    members: Sequence[ServerSpec],
+    doubted_servers: Sequence[ServerSpec],
+    leaving_ids: Collection[str] = (),
 ) -> Membership:
     """Ask PD whether some servers are still its own.
 
     Args:
         members: The members of PD that run.
-        doubted: The servers in question, such as those that have ended.
-        leaving: The ids of stores that are known to be on their way out, so that PD need not have their tombstone.
+        doubted_servers: The servers in question, such as those that have ended.
+        leaving_ids: The ids of stores that are known to be on their way out, so that PD need not have their
+            tombstone.
     """
     of_stores, of_members = await asyncio.gather(
-        _read_store_membership(pd, members, [s for s in doubted if s.role in (Role.STORE, Role.TIFLASH)], leaving),
-        _read_member_membership(pd, members, [s for s in doubted if s.role is Role.PD]),
+        _read_store_membership(
+            pd, members, [s for s in doubted_servers if s.role in (Role.STORE, Role.TIFLASH)], leaving_ids
+        ),
+        _read_member_membership(pd, members, [s for s in doubted_servers if s.role is Role.PD]),
     )
     return Membership(of_stores.listed | of_members.listed, of_stores.departed | of_members.departed)
 
 
 async def _read_store_membership(
-    pd: PdClient, members: Sequence[ServerSpec], stores: Sequence[ServerSpec], leaving: Collection[str]
+    pd: PdClient, members: Sequence[ServerSpec], stores: Sequence[ServerSpec], leaving_ids: Collection[str]
 ) -> Membership:
     if not stores:
         return Membership()
     tombstone_addresses = await _list_tombstone_addresses(pd, members)
     suspects = [
-        store for store in stores if store.id in leaving or store.is_added or _is_among(store, tombstone_addresses)
+        store for store in stores if store.id in leaving_ids or store.is_added or _is_among(store, tombstone_addresses)
     ]
     present = await list_store_addresses(pd, members) if suspects else set()
     # A new store may have the address of a tombstone, so only the list of the present ones decides.
@@ -176,14 +182,14 @@ async def _read_store_membership(
 
 
 async def _read_member_membership(
-    pd: PdClient, running: Sequence[ServerSpec], doubted: Sequence[ServerSpec]
+    pd: PdClient, running_servers: Sequence[ServerSpec], doubted_servers: Sequence[ServerSpec]
 ) -> Membership:
-    if not doubted or not running:
+    if not doubted_servers or not running_servers:
         return Membership()
-    present = set(await map_member_addresses(pd, running))
+    present = set(await map_member_addresses(pd, running_servers))
     # A member that is missing has left only if PD's addresses are those that the console knows.
-    is_comparable = all(_is_among(member, present) for member in running)
-    return _divide_by_list(doubted, present) if is_comparable else Membership()
+    is_comparable = all(_is_among(member, present) for member in running_servers)
+    return _divide_by_list(doubted_servers, present) if is_comparable else Membership()
 
 
 def _divide_by_list(servers: Sequence[ServerSpec], addresses: set[str]) -> Membership:
@@ -201,7 +207,7 @@ def convert_member_name(name: str) -> str:
     return f"pd{match[1]}" if match else ""
 
 
-def find_free_name(role: Role, taken: Collection[str]) -> str:
+def find_free_name(role: Role, taken_names: Collection[str]) -> str:
     """Return the name with the lowest number that is not taken."""
     names = (f"{role.traits.family}{number}" for number in itertools.count())
-    return next(name for name in names if name not in taken)
+    return next(name for name in names if name not in taken_names)

@@ -132,7 +132,11 @@ class NetworkFault(HostFault[NetworkUndo]):
         if not is_inbound:
             pairs.append((target, others))
         if is_inbound or (is_cut and not is_one_way):
-            pairs += [(other, [target]) for other in others if other.role is target.role and other.running]
+            pairs += [
+                (other_instance, [target])
+                for other_instance in others
+                if other_instance.role is target.role and other_instance.running
+            ]
         senders: list[Sender] = [
             {
                 "host": sender.host,
@@ -233,14 +237,14 @@ async def find_match_obstacle(shell: Shell) -> str | None:
     return (await shell.run(_TRY_MATCH, as_root=True)).strip() or None
 
 
-async def _check_groups(lab: ProcessLab, sender: InstanceFacts, others: Sequence[InstanceFacts]) -> bool:
+async def _check_groups(lab: ProcessLab, sender: InstanceFacts, other_instances: Sequence[InstanceFacts]) -> bool:
     """Return whether a server's sockets are matched by its control group. Otherwise only its user tells them."""
     shell = lab.get_shell(sender.host)
     obstacle = await find_match_obstacle(shell)
     if obstacle is None:
         check_group((await shell.run(f"find_group {sender.pid:d} ''; printf %s \"$group\"")) or MOUNT)
         return True
-    if not sender.host or sum(other.host == sender.host for other in others) > 1:
+    if not sender.host or sum(other_instance.host == sender.host for other_instance in other_instances) > 1:
         raise PlatformError(f"{sender.service} shares its host, which cannot tell its connections apart: {obstacle}")
     return False
 
@@ -318,25 +322,25 @@ def _match_endpoint(side: str, endpoint: Endpoint) -> str:
     return f"{family} {side}addr {endpoint.ip} {by_port}"
 
 
-def _match_connections(sockets: Sockets, dialled: set[Endpoint]) -> Iterator[str]:
+def _match_connections(sockets: Sockets, dialled_endpoints: set[Endpoint]) -> Iterator[str]:
     """Yield the matches of what a process sends on its connections to some endpoints."""
-    yield from (f"{_match_endpoint(_DESTINATION, peer)} {sockets.match}" for peer in sorted(dialled))
-    for own, peer in sorted(sockets.outgoing):
-        if peer in dialled:
-            yield f"{_match_endpoint(_SOURCE, own)} {_match_endpoint(_DESTINATION, peer)}"
+    yield from (f"{_match_endpoint(_DESTINATION, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
+    for own_endpoint, peer in sorted(sockets.outgoing):
+        if peer in dialled_endpoints:
+            yield f"{_match_endpoint(_SOURCE, own_endpoint)} {_match_endpoint(_DESTINATION, peer)}"
 
 
-def _match_all(sockets: Sockets, dialled: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
+def _match_all(sockets: Sockets, dialled_endpoints: set[Endpoint], own_side: str, peer_side: str) -> Iterator[str]:
     """Yield the matches of all packets of a process in one direction. A packet that comes in has no user."""
-    yield from (_match_endpoint(own_side, own) for own in sorted(sockets.listening))
+    yield from (_match_endpoint(own_side, own_endpoint) for own_endpoint in sorted(sockets.listening))
     if own_side == _SOURCE or not sockets.match.startswith("meta"):
-        yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled))
-    for own, peer in sorted(sockets.outgoing):
-        yield f"{_match_endpoint(own_side, own)} {_match_endpoint(peer_side, peer)}"
+        yield from (f"{_match_endpoint(peer_side, peer)} {sockets.match}" for peer in sorted(dialled_endpoints))
+    for own_endpoint, peer in sorted(sockets.outgoing):
+        yield f"{_match_endpoint(own_side, own_endpoint)} {_match_endpoint(peer_side, peer)}"
 
 
 def _format_table(
-    injection: str, action: str, phases: Sequence[Phase], sent: Sequence[str], received: Sequence[str]
+    injection: str, action: str, phases: Sequence[Phase], outgoing_rules: Sequence[str], incoming_rules: Sequence[str]
 ) -> str:
     """Return the table of a fault for nftables.
 
@@ -347,7 +351,7 @@ def _format_table(
     for number, phase in enumerate(phases):
         elements = f"elements = {{ tcp timeout {phase.ends_s}s }}"
         lines.append(f"set phase{number} {{ type inet_proto; flags timeout; {elements}; }}")
-    for hook, matches in (("output", sent), ("input", received)):
+    for hook, matches in (("output", outgoing_rules), ("input", incoming_rules)):
         lines += [f"chain choose_{hook} {{", *(f"{match} goto hit" for match in matches), "}"]
         lines += [f"chain on_{hook} {{", f"type filter hook {hook} priority -5; policy accept;"]
         for number, phase in enumerate(phases):

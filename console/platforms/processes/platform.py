@@ -153,8 +153,8 @@ class ProcessPlatform(Platform[ProcessLab]):
             return LocalLab(address.removeprefix(LOCAL_SCHEME), project, build_tls(settings))
         return TiupLab(find_cluster_folder(address.removeprefix(TIUP_SCHEME)), settings)
 
-    async def find_lab(self, wanted: LabSelector) -> ProcessLab:
-        lab = await self._choose_lab(wanted.address, wanted.settings)
+    async def find_lab(self, selector: LabSelector) -> ProcessLab:
+        lab = await self._choose_lab(selector.address, selector.settings)
         try:
             await lab.list_reachable()
         except PlatformError:
@@ -214,10 +214,12 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
     return checks
 
 
-def _describe_need(shell: Shell, need: str, found: Availability, needs_root: bool) -> DoctorCheck:
-    if found.ok:
+def _describe_need(shell: Shell, need: str, availability: Availability, needs_root: bool) -> DoctorCheck:
+    if availability.ok:
         return DoctorCheck(need, True, f"{shell.title} {HOST_NEEDS[need].present}")
     if need == "root" and needs_root:
-        return DoctorCheck(need, False, f"{found.reason}, so no fault of a server works there", found.remedy)
+        return DoctorCheck(
+            need, False, f"{availability.reason}, so no fault of a server works there", availability.remedy
+        )
     faults = ", ".join(kind.spec.kind for kind in _HOST_KINDS if need in kind.needs)
-    return DoctorCheck(need, None, f"{found.reason}, which rules out {faults}", found.remedy)
+    return DoctorCheck(need, None, f"{availability.reason}, which rules out {faults}", availability.remedy)

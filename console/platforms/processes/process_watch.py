@@ -66,7 +66,9 @@ class ProcessWatch:
 
     def list_paused(self) -> set[int] | None:
         """Return the numbers of the frozen processes; None if one has ended."""
-        statuses = {process.pid: watched.read_status() for process, watched in self._watched_processes.items()}
+        statuses = {
+            process.pid: watched_process.read_status() for process, watched_process in self._watched_processes.items()
+        }
         if None in statuses.values():
             return None
         return {pid for pid, status in statuses.items() if status == psutil.STATUS_STOPPED}
@@ -268,10 +270,10 @@ class OomCounter:
 
     def has_risen(self) -> bool:
         """Return whether the nearest count that can still be read has risen."""
-        for file, before in zip(self._files, self._counts, strict=True):
+        for file, old_count in zip(self._files, self._counts, strict=True):
             now = _read_oom_kills(file)
-            if before is not None and now is not None:
-                return now > before
+            if old_count is not None and now is not None:
+                return now > old_count
         return False
 
 

@@ -21,9 +21,9 @@ class _ScratchInventory(LocalInventory):
     """The servers of a scratch lab: the members whose data lies in its folder, and the stores that name them."""
 
     async def _list_members(
-        self, running: Sequence[LocalServer], found: Sequence[LocalServer], known_ids: Collection[str]
+        self, running_servers: Sequence[LocalServer], found_servers: Sequence[LocalServer], known_ids: Collection[str]
     ) -> list[LocalServer]:
-        servers = (*running, *found)
+        servers = (*running_servers, *found_servers)
         return [s for s in servers if s.instance.role is Role.PD and find_scratch_name(s) == self._cluster_id]
 
 
@@ -38,7 +38,7 @@ class ScratchLab(LocalLab):
     def is_allowed(self) -> bool:
         return read_record(self.project) is not None
 
-    def _find_covered_users(self, known: Iterable[LocalServer]) -> frozenset[int]:
+    def _find_covered_users(self, known_servers: Iterable[LocalServer]) -> frozenset[int]:
         return frozenset({os.getuid()})
 
     async def find_scratch(self) -> ScratchRecord | None:

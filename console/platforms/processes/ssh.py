@@ -169,8 +169,8 @@ class SshShell(Shell):
         """Return the command by which the operator logs in as the console does."""
         return shlex.join(["ssh", *self._options, f"{self._user}@{self.host}"])
 
-    def _build_script_error(self, printed: str) -> LoginError:
-        last = printed.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
+    def _build_script_error(self, output: str) -> LoginError:
+        last = output.replace(_BEGIN_MARK, "").replace(_END_MARK, "").strip().rpartition("\n")[2][:200]
         failure = f"the login of {self._user} on {self.host} runs no script"
         if last:
             failure += f" (it says: {last})"
@@ -203,13 +203,13 @@ class SshShell(Shell):
             self._folder = ""
 
 
-def _remove_login_text(printed: str) -> str:
+def _remove_login_text(output: str) -> str:
     """Return what stands between the marks. A log that the script prints may hold them too."""
-    _, has_begun, rest = printed.partition(_BEGIN_MARK)
+    _, has_begun, rest = output.partition(_BEGIN_MARK)
     own, has_ended, _ = rest.rpartition(_END_MARK)
     if has_ended:
         return own
-    return rest if has_begun else printed
+    return rest if has_begun else output
 
 
 def _explain_key(key: Path) -> str:

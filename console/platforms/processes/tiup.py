@@ -110,11 +110,11 @@ class TiupLab(lab.ProcessLab):
             raise errors[0]
         return await self.complete_list(listed_instances)
 
-    async def complete_list(self, listed: Sequence[InstanceFacts]) -> list[InstanceFacts]:
+    async def complete_list(self, listed_instances: Sequence[InstanceFacts]) -> list[InstanceFacts]:
         """Return those of the servers that are part of the cluster, in order, each with the operator's consent."""
-        await self._confirm_cluster_id(facts for facts in listed if self.inventory.is_present(facts.id))
+        await self._confirm_cluster_id(facts for facts in listed_instances if self.inventory.is_present(facts.id))
         labels = self.build_labels()
-        present = [replace(facts, labels=labels) for facts in listed if self.inventory.is_present(facts.id)]
+        present = [replace(facts, labels=labels) for facts in listed_instances if self.inventory.is_present(facts.id)]
         return sorted(present, key=lambda facts: natural_sort_key(facts.service))
 
     async def inspect_instance(self, container: str) -> InstanceFacts | None:
@@ -123,9 +123,9 @@ class TiupLab(lab.ProcessLab):
         responses = await self.list_host_units(self.get_instance(container).host, PATIENT_DEADLINE_S)
         return next((unit.facts for unit in responses if unit.facts.id == container), None)
 
-    async def _confirm_cluster_id(self, listed: Iterable[InstanceFacts]) -> None:
+    async def _confirm_cluster_id(self, listed_instances: Iterable[InstanceFacts]) -> None:
         """Once all processes of PD are new ones, it may be another cluster under the same name."""
-        running = [c for c in listed if c.role is Role.PD and c.state == "running"]
+        running = [c for c in listed_instances if c.role is Role.PD and c.state == "running"]
         processes = {(c.id, c.started_at) for c in running}
         if processes and not processes & self._confirmed_processes:
             requests = [membership.request_cluster_id(self.pd, self.get_instance(c.id)) for c in running]
@@ -157,12 +157,16 @@ class TiupLab(lab.ProcessLab):
         with contextlib.suppress(ValueError):
             self._clock_leads[host] = float(of_host.get("clock", "")) - time.time()
         shown_by_id = dict(zip(unit_by_id, of_units, strict=True))
-        await self.inventory.note_units({key: units.read_pid(shown) != 0 for key, shown in shown_by_id.items()})
+        await self.inventory.note_units(
+            {key: units.read_pid(properties) != 0 for key, properties in shown_by_id.items()}
+        )
         responses = []
-        for server_id, shown in shown_by_id.items():
+        for server_id, properties in shown_by_id.items():
             if server_id in self.inventory.deployment.servers:  # the file may have changed meanwhile
                 facts = self.build_facts(self.get_instance(server_id))
-                responses.append(ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], shown), of_host | shown))
+                responses.append(
+                    ShownUnit(units.add_unit_state(facts, unit_by_id[server_id], properties), of_host | properties)
+                )
         return responses
 
     async def read_clock_lead(self, host: str) -> float:
@@ -261,10 +265,10 @@ class _HostWatch:
             await self._publish(host, [unit.facts for unit in responses])
             present = [unit for unit in responses if self._lab.inventory.is_present(unit.facts.id)]
             await self._lab.log_files.mark_processes(unit.facts for unit in present)
-            for facts, shown in present:
-                if units.is_alive(shown):
-                    cpu_s = units.read_cpu_seconds(shown)
-                    lab.emit_usage(self._sink, facts.name, cpu_s, units.read_memory_bytes(shown), shown)
+            for facts, properties in present:
+                if units.is_alive(properties):
+                    cpu_s = units.read_cpu_seconds(properties)
+                    lab.emit_usage(self._sink, facts.name, cpu_s, units.read_memory_bytes(properties), properties)
             await self._sink.clock.sleep(POLL_S)
 
     def _list_unobservable(self, host: str) -> list[InstanceFacts]:
@@ -278,9 +282,9 @@ class _HostWatch:
         if self._awaited_hosts:
             return
         listed_instances = await self._lab.complete_list(list(self._known_instances.values()))
-        for before in self._publisher.last:
-            if not self._lab.inventory.is_present(before.id):
-                self._publisher.remove(before.service)
+        for old_facts in self._publisher.last:
+            if not self._lab.inventory.is_present(old_facts.id):
+                self._publisher.remove(old_facts.service)
         self._known_instances = {
             key: facts for key, facts in self._known_instances.items() if self._lab.inventory.is_present(key)
         }

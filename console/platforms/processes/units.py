@@ -31,68 +31,68 @@ _SYSTEM_TICKS_FIELD = 12
 _RESIDENT_PAGES_FIELD = 21
 
 
-def read_pid(shown: Mapping[str, str]) -> int:
+def read_pid(properties: Mapping[str, str]) -> int:
     """Return the main process of a unit; 0 if it has none."""
-    return parse_int(shown.get("MainPID")) or 0
+    return parse_int(properties.get("MainPID")) or 0
 
 
-def add_unit_state(server: InstanceFacts, unit: str, shown: Mapping[str, str]) -> InstanceFacts:
+def add_unit_state(server: InstanceFacts, unit: str, properties: Mapping[str, str]) -> InstanceFacts:
     """Return the facts of a server with the state of its unit."""
-    facts = replace(server, started_at=_read_start(shown), pid=read_pid(shown))
+    facts = replace(server, started_at=_read_start(properties), pid=read_pid(properties))
     if facts.pid:
-        is_paused = shown.get("stat", "").startswith("T")
+        is_paused = properties.get("stat", "").startswith("T")
         return replace(
             facts,
             state="paused" if is_paused else "running",
             paused=is_paused,
-            stopping=shown.get("SubState", "").startswith(("stop", "final")),
-            limits=read_limits(shown) if is_alive(shown) else {},
+            stopping=properties.get("SubState", "").startswith(("stop", "final")),
+            limits=read_limits(properties) if is_alive(properties) else {},
         )
     return replace(
         facts,
         state="exited",
         running=False,
-        exit_code=_read_exit_code(shown),
-        oom=shown.get("Result") == "oom-kill",
-        reason=f"has no unit {unit}" if shown.get("LoadState") == "not-found" else "",
+        exit_code=_read_exit_code(properties),
+        oom=properties.get("Result") == "oom-kill",
+        reason=f"has no unit {unit}" if properties.get("LoadState") == "not-found" else "",
     )
 
 
-def is_alive(shown: Mapping[str, str]) -> bool:
+def is_alive(properties: Mapping[str, str]) -> bool:
     """Return whether a process was alive after its limits were read. One that ends shows those of its host."""
-    flags = _read_stat_field(shown, _FLAGS_FIELD)
+    flags = _read_stat_field(properties, _FLAGS_FIELD)
     return flags is not None and not flags & _EXITING_FLAG
 
 
-def read_cpu_seconds(shown: Mapping[str, str]) -> float:
+def read_cpu_seconds(properties: Mapping[str, str]) -> float:
     """Return the CPU time that the process of a unit has used."""
-    ticks = sum(_read_stat_field(shown, field) or 0 for field in (_USER_TICKS_FIELD, _SYSTEM_TICKS_FIELD))
+    ticks = sum(_read_stat_field(properties, field) or 0 for field in (_USER_TICKS_FIELD, _SYSTEM_TICKS_FIELD))
     return ticks / CLOCK_TICKS_PER_S
 
 
-def read_memory_bytes(shown: Mapping[str, str]) -> int:
-    """Return the resident memory of the process of a unit. `shown` includes the block on its host."""
-    pages = _read_stat_field(shown, _RESIDENT_PAGES_FIELD) or 0
-    return pages * (parse_int(shown.get("page")) or 0)
+def read_memory_bytes(properties: Mapping[str, str]) -> int:
+    """Return the resident memory of the process of a unit. `properties` includes the block on its host."""
+    pages = _read_stat_field(properties, _RESIDENT_PAGES_FIELD) or 0
+    return pages * (parse_int(properties.get("page")) or 0)
 
 
-def _read_stat_field(shown: Mapping[str, str], field: int) -> int | None:
-    fields = shown.get("stat", "").split()
+def _read_stat_field(properties: Mapping[str, str], field: int) -> int | None:
+    fields = properties.get("stat", "").split()
     return parse_int(fields[field]) if field < len(fields) else None
 
 
-def _read_exit_code(shown: Mapping[str, str]) -> int:
-    status = parse_int(shown.get("ExecMainStatus")) or 0
-    is_signal = status != 0 and shown.get("ExecMainCode") != _EXITED_CODE
+def _read_exit_code(properties: Mapping[str, str]) -> int:
+    status = parse_int(properties.get("ExecMainStatus")) or 0
+    is_signal = status != 0 and properties.get("ExecMainCode") != _EXITED_CODE
     return SIGNAL_BASE + status if is_signal else status
 
 
-def _read_start(shown: Mapping[str, str]) -> str:
+def _read_start(properties: Mapping[str, str]) -> str:
     """Return the start of a unit's process. systemd tells whole seconds, so its monotonic time tells two apart."""
-    timestamp = shown.get("ExecMainStartTimestamp", "")
+    timestamp = properties.get("ExecMainStartTimestamp", "")
     try:
         started = datetime.strptime(timestamp, "%a %Y-%m-%d %H:%M:%S UTC").replace(tzinfo=UTC)
     except ValueError:
         return ""
-    monotonic_us = parse_int(shown.get("ExecMainStartTimestampMonotonic")) or 0
+    monotonic_us = parse_int(properties.get("ExecMainStartTimestampMonotonic")) or 0
     return started.replace(microsecond=monotonic_us % 1_000_000).isoformat()

@@ -30,10 +30,12 @@ def list_violations(result: EvalResult) -> list[str]:
     out: list[str] = []
     for mode, numbers in result["modes"].items():
         out += _check_limits(mode, numbers, FLOOR_BY_MEASURE, CEILING_BY_MEASURE)
-        for family, slow in MAX_DETECTION_S.items():
+        for family, max_seconds in MAX_DETECTION_S.items():
             times = numbers["time_to_detect_s"].get(family)
-            if times and times["n"] and (times["median"] is None or times["median"] > slow):
-                out.append(f"{mode}: {family} is detected after {times['median']} s in the median, more than {slow} s")
+            if times and times["n"] and (times["median"] is None or times["median"] > max_seconds):
+                out.append(
+                    f"{mode}: {family} is detected after {times['median']} s in the median, more than {max_seconds} s"
+                )
     for mode, numbers in result["busy"].items():
         out += _check_limits(f"{mode}, busy", numbers, BUSY_FLOOR_BY_MEASURE, {})
     if "sequences" in result:
@@ -44,12 +46,12 @@ def list_violations(result: EvalResult) -> list[str]:
 def _check_limits(
     title: str, numbers: Mapping[str, Any], floors: Mapping[str, float], ceilings: Mapping[str, float]
 ) -> Iterator[str]:
-    for name, low in floors.items():
-        if numbers[name] is not None and numbers[name] < low:
-            yield f"{title}: {name} is {numbers[name]:.2f}, below {low:.2f}"
-    for name, high in ceilings.items():
-        if numbers[name] is not None and numbers[name] > high:
-            yield f"{title}: {name} is {numbers[name]:g}, above {high:g}"
+    for name, floor in floors.items():
+        if numbers[name] is not None and numbers[name] < floor:
+            yield f"{title}: {name} is {numbers[name]:.2f}, below {floor:.2f}"
+    for name, ceiling in ceilings.items():
+        if numbers[name] is not None and numbers[name] > ceiling:
+            yield f"{title}: {name} is {numbers[name]:g}, above {ceiling:g}"
 
 
 # From the issue and the product: the aims, on seeds that were never used while tuning.
@@ -175,14 +177,14 @@ def _format_calibration(n: ModeFigures) -> list[str]:
     return [*_format_table(rows), *_format_correction(n["calibration"])]
 
 
-def _format_correction(fitted: Calibration | None) -> list[str]:
-    if fitted is None:
+def _format_correction(calibration: Calibration | None) -> list[str]:
+    if calibration is None:
         return []
-    line = f"slope {fitted['slope']}, intercept {fitted['intercept']}"
+    line = f"slope {calibration['slope']}, intercept {calibration['intercept']}"
     return [
         "",
         f"Best correction (slope 1 and intercept 0 mean none): {line}; Brier score with it "
-        f"{fitted['brier']}, cross-validated.",
+        f"{calibration['brier']}, cross-validated.",
     ]
 
 

@@ -150,18 +150,18 @@ def run_flight(case: EvalCase, modes: Sequence[str] = DETECTION_MODES) -> Flight
     )
 
 
-def is_hold_of_pd(diagnosed: DiagnosedIncident, world: World) -> bool:
+def is_hold_of_pd(diagnosed_incident: DiagnosedIncident, world: World) -> bool:
     """Return whether an incident truly says that PD keeps a slow store without leaders, which no act did."""
     held = world.stores.get(world.pd.schedule.slow_hold.store or 0)
-    return held is not None and (diagnosed.diagnosis.fault, diagnosed.diagnosis.component) == (
+    return held is not None and (diagnosed_incident.diagnosis.fault, diagnosed_incident.diagnosis.component) == (
         FaultWord.EVICTION,
         held.name,
     )
 
 
-def _build_bundle(watch: DiagnosisPipeline, fault_t: float, calm: BaselineHistory) -> Bundle | None:
+def _build_bundle(watch: DiagnosisPipeline, fault_t: float, baseline_history: BaselineHistory) -> Bundle | None:
     diagnosed = next((j for j in watch.diagnosed if j.incident.opened >= fault_t - 0.5), None)
-    return build_bundle(diagnosed.incident, watch.cluster, calm=calm) if diagnosed else None
+    return build_bundle(diagnosed.incident, watch.cluster, calm=baseline_history) if diagnosed else None
 
 
 def _rank_first_incident(watch: DiagnosisPipeline, fault_t: float) -> tuple[tuple[str, str, float], ...]:
@@ -169,18 +169,18 @@ def _rank_first_incident(watch: DiagnosisPipeline, fault_t: float) -> tuple[tupl
     return _list_hypotheses(diagnosed) if diagnosed else ()
 
 
-def _list_hypotheses(diagnosed: DiagnosedIncident) -> tuple[tuple[str, str, float], ...]:
-    return tuple((h.fault, h.component, h.confidence) for h in diagnosed.diagnosis.hypotheses)
+def _list_hypotheses(diagnosed_incident: DiagnosedIncident) -> tuple[tuple[str, str, float], ...]:
+    return tuple((h.fault, h.component, h.confidence) for h in diagnosed_incident.diagnosis.hypotheses)
 
 
-def _build_incident(diagnosed: DiagnosedIncident, fault_t: float) -> FlightIncident:
-    i = diagnosed.incident
+def _build_incident(diagnosed_incident: DiagnosedIncident, fault_t: float) -> FlightIncident:
+    i = diagnosed_incident.incident
     return FlightIncident(
         opened=round(i.opened - fault_t, 2),
         began=round(i.began - fault_t, 2),
         ended=None if i.ended is None else round(i.ended - fault_t, 2),
         detected={k: round(v - fault_t, 2) for k, v in i.find_detection_times().items()},
-        severity=diagnosed.diagnosis.severity,
-        ranked=_list_hypotheses(diagnosed),
+        severity=diagnosed_incident.diagnosis.severity,
+        ranked=_list_hypotheses(diagnosed_incident),
         rolled=",".join(sorted((*i.restarted_before, *i.components))) if i.restarted_before else "",
     )

@@ -159,7 +159,7 @@ def _parse_fault(path: Path, name: str, entry: Any) -> ExpectedFault:
 
 
 def build_expectation(
-    table: RecordExpectation | None, done: Iterable[RecordedInjection], end: float
+    table: RecordExpectation | None, injections: Iterable[RecordedInjection], end: float
 ) -> RecordExpectation:
     """Return what a record is expected to show: its table, else the injector's own lines, of which faults that are
     usually invisible are optional.
@@ -169,7 +169,7 @@ def build_expectation(
     """
     acts = [
         ExpectedFault((d.fault,) if d.fault else (), d.target or "", d.began, end if d.ended is None else d.ended)
-        for d in done
+        for d in injections
     ]
     if table is None:
         named = [a for a in acts if a.faults and a.component]
@@ -180,9 +180,11 @@ def build_expectation(
     return replace(table, unlisted=tuple(replace(a, why="injected, and not in expected.toml") for a in unlisted))
 
 
-def _is_same_act(expected: ExpectedFault, act: ExpectedFault) -> bool:
-    is_there = not act.component or expected.component == "pd" or act.component in expected.component.split(",")
-    return is_there and expected.began - LATE_S <= act.began <= expected.until
+def _is_same_act(expected_fault: ExpectedFault, act: ExpectedFault) -> bool:
+    is_there = (
+        not act.component or expected_fault.component == "pd" or act.component in expected_fault.component.split(",")
+    )
+    return is_there and expected_fault.began - LATE_S <= act.began <= expected_fault.until
 
 
 def score_record(
@@ -191,62 +193,66 @@ def score_record(
     """Compare the output of `replay --json` for a record with its expectation. An incident names one fault only."""
     marks = []
     left = list(incidents)
-    for expected in reading.must:
-        best = _find_answer(expected, left)
-        marks.append(_mark_fault(expected, best))
+    for expected_fault in reading.must:
+        best = _find_answer(expected_fault, left)
+        marks.append(_mark_fault(expected_fault, best))
         left = [i for i in left if i is not best or not (marks[-1].component_right and marks[-1].fault_right)]
     explained = (*reading.must, *reading.may)
     false = tuple(i for i in incidents if i["severity"] != "info" and not any(_is_explanation(e, i) for e in explained))
     return RecordScore(name, seconds, tuple(marks), false, (*(e for e in reading.may if e.faults), *reading.unlisted))
 
 
-def _is_explanation(expected: ExpectedFault, incident: Mapping[str, Any]) -> bool:
+def _is_explanation(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
     """Return whether the fault explains the incident: the component is right, or the incident claims none.
 
     An effect on another component must not be reported as a fault of its own.
     """
     places = set(str(incident["component"]).split(","))
-    wanted = set(expected.component.split(","))
-    return expected.can_have_caused(incident) and (bool(places & wanted) or {"cluster"} in (places, wanted))
+    wanted = set(expected_fault.component.split(","))
+    return expected_fault.can_have_caused(incident) and (bool(places & wanted) or {"cluster"} in (places, wanted))
 
 
-def _find_answer(expected: ExpectedFault, incidents: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+def _find_answer(expected_fault: ExpectedFault, incidents: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
     return max(
-        (i for i in incidents if expected.can_have_caused(i)),
-        key=lambda i: (_is_component_right(expected, i), _is_fault_right(expected, i["fault"]), -i["began_s"]),
+        (i for i in incidents if expected_fault.can_have_caused(i)),
+        key=lambda i: (
+            _is_component_right(expected_fault, i),
+            _is_fault_right(expected_fault, i["fault"]),
+            -i["began_s"],
+        ),
         default=None,
     )
 
 
-def _mark_fault(expected: ExpectedFault, best: Mapping[str, Any] | None) -> FaultMark:
-    if best is None:
-        return FaultMark(expected, "", False, False, False, None)
-    first = min(best["detected_s"].values(), default=best["began_s"])
-    second = [h["fault"] for h in best["hypotheses"][:2]]
+def _mark_fault(expected_fault: ExpectedFault, best_answer: Mapping[str, Any] | None) -> FaultMark:
+    if best_answer is None:
+        return FaultMark(expected_fault, "", False, False, False, None)
+    first = min(best_answer["detected_s"].values(), default=best_answer["began_s"])
+    second = [h["fault"] for h in best_answer["hypotheses"][:2]]
     return FaultMark(
-        expected,
-        f"{best['fault']} {best['component']} ({best['confidence']:.2f})",
-        _is_component_right(expected, best),
-        _is_fault_right(expected, best["fault"]),
-        any(_is_fault_right(expected, f) for f in second),
-        round(max(0.0, first - expected.began), 2),
+        expected_fault,
+        f"{best_answer['fault']} {best_answer['component']} ({best_answer['confidence']:.2f})",
+        _is_component_right(expected_fault, best_answer),
+        _is_fault_right(expected_fault, best_answer["fault"]),
+        any(_is_fault_right(expected_fault, f) for f in second),
+        round(max(0.0, first - expected_fault.began), 2),
     )
 
 
-def _is_component_right(expected: ExpectedFault, incident: Mapping[str, Any]) -> bool:
+def _is_component_right(expected_fault: ExpectedFault, incident: Mapping[str, Any]) -> bool:
     """Return whether the incident names the component.
 
     A rolling restart is injected into several, and the incident of the last one names those before it.
     """
     rolled = {incident["component"], *incident.get("restarted_before", ())}
-    return incident["component"] == expected.component or (
-        len(rolled) > 1 and set(expected.component.split(",")) <= rolled
+    return incident["component"] == expected_fault.component or (
+        len(rolled) > 1 and set(expected_fault.component.split(",")) <= rolled
     )
 
 
-def _is_fault_right(expected: ExpectedFault, fault: str) -> bool:
-    is_rolling = FaultWord.PLANNED in expected.faults and "," in expected.component  # another word for one
-    words = (*expected.faults, FaultWord.ROLLING_RESTART) if is_rolling else expected.faults
+def _is_fault_right(expected_fault: ExpectedFault, fault: str) -> bool:
+    is_rolling = FaultWord.PLANNED in expected_fault.faults and "," in expected_fault.component  # another word for one
+    words = (*expected_fault.faults, FaultWord.ROLLING_RESTART) if is_rolling else expected_fault.faults
     return not words or any(is_correct_diagnosis(fault, word) for word in words)
 
 
@@ -316,10 +322,10 @@ def to_json(record: RecordScore) -> dict[str, Any]:
 def format_result(result: Mapping[str, RecordsResult]) -> str:
     """Format the result as text: the score, its parts, and every mark without full points."""
     lines: list[str] = []
-    for mode, seen in result.items():
-        lines.append(f"{mode}: score {seen['score']:.2f} over {len(seen['records'])} records, {seen['hours']} h")
+    for mode, totals in result.items():
+        lines.append(f"{mode}: score {totals['score']:.2f} over {len(totals['records'])} records, {totals['hours']} h")
         for family in ("plain", "grey"):
-            shares = seen[family]
+            shares = totals[family]
             if shares["n"]:
                 reported = ", ".join(
                     f"{k.replace('_', ' ')} {shares[k]:.0%}" for k in ("component", "kind", "kind_of_two")
@@ -328,10 +334,11 @@ def format_result(result: Mapping[str, RecordsResult]) -> str:
                     f"  {family}: {shares['n']}, {reported}, detected after {shares['detect_median_s']} s (median)"
                 )
         lines.append(
-            f"  false incidents: {seen['false']}, {seen['false_sure']} of them with a confidence above {CONFIDENT_FROM}"
+            f"  false incidents: {totals['false']}, {totals['false_sure']} of them "
+            f"with a confidence above {CONFIDENT_FROM}"
         )
-        lines.append(f"  injected faults left out: {format_left_out(seen['left_out'])}")
-        for record in seen["records"]:
+        lines.append(f"  injected faults left out: {format_left_out(totals['left_out'])}")
+        for record in totals["records"]:
             lines += [
                 f"    {record['file']} {m['at_s']:.0f} s: {m['expected']}, diagnosed {m['said']}"
                 for m in record["marks"]

@@ -180,13 +180,13 @@ def score_flight(flight: FlightResult, mode: str) -> FlightScore:
     )
 
 
-def _is_correct_fault(answer: str, wanted: Iterable[str]) -> bool:
-    return any(is_correct_diagnosis(answer, word) for word in wanted)
+def _is_correct_fault(answer: str, accepted_words: Iterable[str]) -> bool:
+    return any(is_correct_diagnosis(answer, word) for word in accepted_words)
 
 
-def _describe_false_alarm(seen: FlightIncident) -> str:
-    fault, component, _ = seen.ranked[0] if seen.ranked else ("?", "?", 0.0)
-    return f"{seen.opened:+.1f} s {fault} {component}"
+def _describe_false_alarm(incident: FlightIncident) -> str:
+    fault, component, _ = incident.ranked[0] if incident.ranked else ("?", "?", 0.0)
+    return f"{incident.opened:+.1f} s {fault} {component}"
 
 
 # -- all together --------------------------------------------------------------------------------------------------
@@ -311,8 +311,8 @@ def _count_answers(rows: Sequence[FlightScore]) -> dict[str, dict[str, int]]:
     return {name: dict(counts.most_common()) for name, counts in sorted(out.items())}
 
 
-def _calculate_share(part: int, whole: int) -> float | None:
-    return None if whole == 0 else round(part / whole, 4)
+def _calculate_share(part: int, total: int) -> float | None:
+    return None if total == 0 else round(part / total, 4)
 
 
 def _calculate_true_share(values: Iterable[bool]) -> float | None:
@@ -320,12 +320,12 @@ def _calculate_true_share(values: Iterable[bool]) -> float | None:
     return _calculate_share(sum(listed), len(listed))
 
 
-def calculate_wilson_interval(good: int, n: int) -> tuple[float, float] | None:
+def calculate_wilson_interval(successes: int, n: int) -> tuple[float, float] | None:
     """Return the 95 % interval of a share."""
     if n == 0:
         return None
     z = 1.96
-    p = good / n
+    p = successes / n
     middle = (p + z * z / (2 * n)) / (1 + z * z / n)
     half = z * math.sqrt(p * (1 - p) / n + z * z / (4 * n * n)) / (1 + z * z / n)
     return round(max(0.0, middle - half), 3), round(min(1.0, middle + half), 3)

@@ -108,14 +108,16 @@ def plan_sequence(seed: int, stores: Sequence[str], members: Sequence[str], clie
     return steps
 
 
-def _list_partners(first: SequenceStep, stores: Sequence[str], members: Sequence[str]) -> Iterator[tuple[str, str]]:
+def _list_partners(
+    first_step: SequenceStep, stores: Sequence[str], members: Sequence[str]
+) -> Iterator[tuple[str, str]]:
     """Yield the acts and components that may come on top of a fault."""
-    if first.component in members:
+    if first_step.component in members:
         yield from ((act, name) for act in (*_OUTAGE_ACTS, *_SLOWDOWN_ACTS) for name in stores)
         return
     yield from ((act, name) for act in (FaultWord.KILL, FaultWord.PAUSE) for name in members)
-    if first.act in (FaultWord.CPU, FaultWord.LATENCY, FaultWord.DISK_SLOW, *_SETTING_ACTS):
-        yield from ((act, name) for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first.act for name in stores)
+    if first_step.act in (FaultWord.CPU, FaultWord.LATENCY, FaultWord.DISK_SLOW, *_SETTING_ACTS):
+        yield from ((act, name) for act in (FaultWord.PAUSE, FaultWord.CPU) if act != first_step.act for name in stores)
 
 
 class _Run:
@@ -160,7 +162,11 @@ def run_sequence(seed: int) -> SequenceResult:
     mistakes = []
     for step in sorted(steps, key=lambda step: step.act not in _STATED_ACTS):
         near = [j for j in left if _is_about(j, step)]
-        correct = [diagnosed for diagnosed in near if is_correct_diagnosis(diagnosed.diagnosis.fault, step.fault)]
+        correct = [
+            diagnosed_incident
+            for diagnosed_incident in near
+            if is_correct_diagnosis(diagnosed_incident.diagnosis.fault, step.fault)
+        ]
         reported = next(iter(correct or near), None)
         left = [j for j in left if j is not reported]
         is_named = reported is not None and is_correct_diagnosis(reported.diagnosis.fault, step.fault)
@@ -183,14 +189,14 @@ def run_sequence(seed: int) -> SequenceResult:
     return SequenceResult(seed, counts, tuple(mistakes), run.observer.t)
 
 
-def _is_about(diagnosed: DiagnosedIncident, step: SequenceStep) -> bool:
-    is_there = diagnosed.diagnosis.component in (step.component, "cluster", WHOLE_PD)
-    return is_there and abs(diagnosed.incident.began - step.began) <= MAX_GREY_ERROR_S
+def _is_about(diagnosed_incident: DiagnosedIncident, step: SequenceStep) -> bool:
+    is_there = diagnosed_incident.diagnosis.component in (step.component, "cluster", WHOLE_PD)
+    return is_there and abs(diagnosed_incident.incident.began - step.began) <= MAX_GREY_ERROR_S
 
 
-def _describe_incident(diagnosed: DiagnosedIncident) -> str:
-    d = diagnosed.diagnosis
-    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed.incident.began:.1f} s"
+def _describe_incident(diagnosed_incident: DiagnosedIncident) -> str:
+    d = diagnosed_incident.diagnosis
+    return f"{d.fault} {d.component} ({d.confidence:.2f}) from {diagnosed_incident.incident.began:.1f} s"
 
 
 def _affects_clients(step: SequenceStep, first_fault_t: float, intervals: Sequence[Interval]) -> bool:

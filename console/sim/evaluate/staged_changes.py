@@ -111,8 +111,8 @@ def build_disk_act(**changes: float | bool) -> Act:
             node.set_disk(**changes)
 
         def undo() -> None:
-            for node, old in before:
-                node.set_disk(**old)
+            for node, old_value in before:
+                node.set_disk(**old_value)
 
         return undo
 

@@ -197,23 +197,23 @@ def _build_helper_act(words: Callable[[World, SimContainer, float], Sequence[str
     return act
 
 
-def _list_addresses(world: World, wanted: Callable[[SimContainer], bool]) -> str:
-    addresses = sorted({c.address for c in world.engine.containers.values() if c.address and wanted(c)})
+def _list_addresses(world: World, is_selected: Callable[[SimContainer], bool]) -> str:
+    addresses = sorted({c.address for c in world.engine.containers.values() if c.address and is_selected(c)})
     if not addresses:
         raise UnstageableError("there is no other container to isolate it from")
     return ",".join(addresses)
 
 
-def _is_pd_member(_target: SimContainer, other: SimContainer) -> bool:
-    return isinstance(other.process, PdMember)
+def _is_pd_member(_target: SimContainer, other_container: SimContainer) -> bool:
+    return isinstance(other_container.process, PdMember)
 
 
-def _is_other_peer(target: SimContainer, other: SimContainer) -> bool:
-    return type(other.process) is type(target.process) and other is not target
+def _is_other_peer(target: SimContainer, other_container: SimContainer) -> bool:
+    return type(other_container.process) is type(target.process) and other_container is not target
 
 
-def _build_isolation(sides: str, whom: Callable[[SimContainer, SimContainer], bool]) -> Act:
-    return _build_helper_act(lambda w, t, _s: ["drop", sides, _list_addresses(w, lambda c: whom(t, c))])
+def _build_isolation(sides: str, is_isolated_from: Callable[[SimContainer, SimContainer], bool]) -> Act:
+    return _build_helper_act(lambda w, t, _s: ["drop", sides, _list_addresses(w, lambda c: is_isolated_from(t, c))])
 
 
 def isolate_clients(world: World, targets: Sequence[SimContainer], _severity: float) -> Undo:

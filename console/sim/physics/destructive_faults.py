@@ -35,16 +35,16 @@ def fill_snapshot_folder(world: World, store: StoreNode) -> Callable[[], None]:
         if world.raft.leaders[store.id] > 0:
             panic(world.engine, store.container)
 
-    def request_snapshot(_returned: StoreNode) -> None:
+    def request_snapshot(_returned_store: StoreNode) -> None:
         world.kernel.call_later(SNAPSHOT_RETRIES_S, fail_snapshot)
 
-    other_stores = [other for other in world.stores.values() if other is not store]
-    for other in other_stores:
-        other.on_join.append(request_snapshot)
+    other_stores = [other_store for other_store in world.stores.values() if other_store is not store]
+    for other_store in other_stores:
+        other_store.on_join.append(request_snapshot)
 
     def make_room() -> None:
-        for other in other_stores:
-            other.on_join.remove(request_snapshot)
+        for other_store in other_stores:
+            other_store.on_join.remove(request_snapshot)
 
     return make_room
 

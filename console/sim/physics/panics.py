@@ -49,18 +49,18 @@ def plant_snapshot_panic(engine: SimEngine, raft: Raft, stores: Sequence[StoreNo
     """Let the store with most leaders panic whenever another one returns, unless that one has panicked itself."""
     panicked_stores: set[int] = set()
 
-    def fail_snapshot(returned: StoreNode) -> None:
-        if returned.id in panicked_stores:
-            panicked_stores.remove(returned.id)
+    def fail_snapshot(returned_store: StoreNode) -> None:
+        if returned_store.id in panicked_stores:
+            panicked_stores.remove(returned_store.id)
             return
-        senders = [store for store in stores if store is not returned and store.container.running]
-        if senders and returned.container.running:
+        senders = [store for store in stores if store is not returned_store and store.container.running]
+        if senders and returned_store.container.running:
             sender = max(senders, key=lambda store: raft.leaders[store.id])
             panicked_stores.add(sender.id)
             panic(engine, sender.container)
 
-    def request_snapshot(returned: StoreNode) -> None:
-        engine.kernel.call_later(SNAPSHOT_RETRIES_S, lambda: fail_snapshot(returned))
+    def request_snapshot(returned_store: StoreNode) -> None:
+        engine.kernel.call_later(SNAPSHOT_RETRIES_S, lambda: fail_snapshot(returned_store))
 
     for store in stores:
         store.on_join.append(request_snapshot)

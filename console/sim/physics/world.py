@@ -64,9 +64,9 @@ class World(Machine):
         """Seconds since the world began."""
         return self.kernel.now
 
-    def advance(self, to: float) -> None:
-        """Run the world until `to` (seconds since it began); a time in the past changes nothing."""
-        self.kernel.timeline.advance(to)
+    def advance(self, end_time: float) -> None:
+        """Run the world until `end_time` (seconds since it began); a time in the past changes nothing."""
+        self.kernel.timeline.advance(end_time)
 
     def get_next_time(self) -> float | None:
         """Return the time of the next event."""

@@ -110,8 +110,8 @@ def read_scenario(path: Path) -> Scenario:
 class _Table:
     """One table of a file; each reading method names the place of a mistake."""
 
-    def __init__(self, where: str, data: Mapping[str, Any]) -> None:
-        self.where = where
+    def __init__(self, location: str, data: Mapping[str, Any]) -> None:
+        self.where = location
         self._data = data
         self._read_keys = set[str]()
 
@@ -123,29 +123,29 @@ class _Table:
             raise ScenarioError(f"{self.where}: {key} is missing")
         return default
 
-    def read_text(self, key: str, default: str | None = None, *, of: tuple[str, ...] = ()) -> str:
+    def read_text(self, key: str, default: str | None = None, *, choices: tuple[str, ...] = ()) -> str:
         value = self._get_value(key, default)
         if not isinstance(value, str):
             raise ScenarioError(f"{self.where}: {key} must be text")
-        if of and value not in of:
-            raise ScenarioError(f"{self.where}: {key} = {value!r} is not one of {', '.join(of)}")
+        if choices and value not in choices:
+            raise ScenarioError(f"{self.where}: {key} = {value!r} is not one of {', '.join(choices)}")
         return value
 
-    def read_number(self, key: str, low: float, high: float, default: float | None = None) -> float:
+    def read_number(self, key: str, minimum: float, maximum: float, default: float | None = None) -> float:
         value = self._get_value(key, default)
-        if not isinstance(value, (int, float)) or isinstance(value, bool) or not low <= value <= high:
-            raise ScenarioError(f"{self.where}: {key} must be a number from {low:g} to {high:g}")
+        if not isinstance(value, (int, float)) or isinstance(value, bool) or not minimum <= value <= maximum:
+            raise ScenarioError(f"{self.where}: {key} must be a number from {minimum:g} to {maximum:g}")
         return value
 
     def read_words(
-        self, key: str, default: tuple[str, ...] | None = None, *, of: tuple[str, ...] = ()
+        self, key: str, default: tuple[str, ...] | None = None, *, choices: tuple[str, ...] = ()
     ) -> tuple[str, ...]:
         value = self._get_value(key, default)
         if not isinstance(value, (list, tuple)) or not all(isinstance(v, str) for v in value):
             raise ScenarioError(f"{self.where}: {key} must be a list of words")
-        unknown_word = next((v for v in value if of and v not in of), None)
+        unknown_word = next((v for v in value if choices and v not in choices), None)
         if unknown_word is not None:
-            raise ScenarioError(f"{self.where}: {key} holds {unknown_word!r}, which is not one of {', '.join(of)}")
+            raise ScenarioError(f"{self.where}: {key} holds {unknown_word!r}, which is not one of {', '.join(choices)}")
         return tuple(value)
 
     def read_flag(self, key: str, default: bool) -> bool:
@@ -160,10 +160,10 @@ class _Table:
             raise ScenarioError(f"{self.where}: [{key}] must be a table")
         return _Table(f"{self.where} [{key}]", value)
 
-    def read_texts(self, *, of: tuple[str, ...] = ()) -> dict[str, str]:
+    def read_texts(self, *, choices: tuple[str, ...] = ()) -> dict[str, str]:
         for key in self._data:
-            if of and key not in of:
-                raise ScenarioError(f"{self.where}: {key!r} is not one of {', '.join(of)}")
+            if choices and key not in choices:
+                raise ScenarioError(f"{self.where}: {key!r} is not one of {', '.join(choices)}")
         return {key: self.read_text(key) for key in self._data}
 
     def check_all_read(self) -> None:
@@ -180,19 +180,19 @@ def _build_scenario(file: _Table) -> Scenario:
         id=file.read_text("id"),
         name=file.read_text("name"),
         kinds=file.read_words("kinds"),
-        family=file.read_text("family", of=FAMILY_NAMES),
-        where=file.read_text("where", of=STAGING_PLACES),
+        family=file.read_text("family", choices=FAMILY_NAMES),
+        where=file.read_text("where", choices=STAGING_PLACES),
         reason=file.read_text("reason", ""),
         action=file.read_text("action"),
         stage=_build_stage(stage),
         answer=CorrectDiagnosis(
-            faults=answer.read_words("faults", of=(*FaultWord, "none")),
-            component=answer.read_text("component", of=ANSWER_COMPONENTS),
-            data_plane=answer.read_words("data_plane", (), of=tuple(FaultWord)),
+            faults=answer.read_words("faults", choices=(*FaultWord, "none")),
+            component=answer.read_text("component", choices=ANSWER_COMPONENTS),
+            data_plane=answer.read_words("data_plane", (), choices=tuple(FaultWord)),
             elsewhere=answer.read_words("elsewhere", ()),
             not_checkable=answer.read_text("not_checkable", ""),
         ),
-        signature=file.read_table("signature").read_texts(of=VANTAGE_NAMES),
+        signature=file.read_table("signature").read_texts(choices=VANTAGE_NAMES),
         look_alikes=file.read_table("look_alikes").read_texts(),
     )
     if scenario.where != "live" and not scenario.reason:
@@ -207,9 +207,9 @@ def _build_scenario(file: _Table) -> Scenario:
 def _build_stage(table: _Table) -> Stage:
     return Stage(
         act=table.read_text("act"),
-        target=table.read_text("target", of=TARGET_NAMES),
-        severities=table.read_words("severities", of=STAGE_SEVERITIES),
-        loads=table.read_words("loads", of=STAGE_LOADS),
+        target=table.read_text("target", choices=TARGET_NAMES),
+        severities=table.read_words("severities", choices=STAGE_SEVERITIES),
+        loads=table.read_words("loads", choices=STAGE_LOADS),
         lasts_s=table.read_number("lasts_s", 1, 600),
         stores=int(table.read_number("stores", 1, 100, 3)),
         control=table.read_flag("control", False),

@@ -70,17 +70,17 @@ class PortUpdater:
 
     def refresh(self) -> None:
         """Update the state of every port."""
-        for placed in self.served_ports:
-            self._update_port(placed)
+        for served_port in self.served_ports:
+            self._update_port(served_port)
 
-    def _update_port(self, placed: ServedPort) -> None:
-        state, linger = find_port_state(self.world, placed.container, placed.port, placed.published)
-        placed.listener.set_state(state, linger / self.speed)
+    def _update_port(self, served_port: ServedPort) -> None:
+        state, linger = find_port_state(self.world, served_port.container, served_port.port, served_port.published)
+        served_port.listener.set_state(state, linger / self.speed)
 
     def close(self) -> None:
         """Close every port, and stop following the world."""
         if self.refresh in self.world.kernel.refreshers:
             self.world.kernel.refreshers.remove(self.refresh)
-        for placed in self.served_ports:
-            placed.listener.close()
+        for served_port in self.served_ports:
+            served_port.listener.close()
         self.served_ports.clear()

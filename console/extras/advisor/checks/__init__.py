@@ -34,21 +34,23 @@ class Weakness(Struct, frozen=True):
         return f"- **{self.gravity}** {location}{separator} {escape_markdown(self.what, 300)}.{remedy}"
 
 
-def format_weaknesses(found: Sequence[Weakness], checked_points: str) -> str:
+def format_weaknesses(weaknesses: Sequence[Weakness], checked_points: str) -> str:
     """Return the weaknesses as a list, the most serious first, and then the parts that were not read.
 
     Only a file that has neither is said to have no weakness.
     """
-    if not found:
+    if not weaknesses:
         return f"No weakness was found. Checked: {checked_points}."
-    unread = [w for w in found if w.gravity == UNREAD]
-    ranked_weaknesses = sorted((w for w in found if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity))
+    unread = [w for w in weaknesses if w.gravity == UNREAD]
+    ranked_weaknesses = sorted(
+        (w for w in weaknesses if w.gravity != UNREAD), key=lambda w: _GRAVITY_ORDER.index(w.gravity)
+    )
     head = [] if ranked_weaknesses else ["The check is incomplete:", ""]
     return "\n".join([*head, *_format_rows(ranked_weaknesses, MAX_WEAKNESSES), *_format_rows(unread, MAX_UNREAD)])
 
 
-def _format_rows(found: Sequence[Weakness], limit: int) -> list[str]:
-    distinct = list(dict.fromkeys(found))
+def _format_rows(weaknesses: Sequence[Weakness], limit: int) -> list[str]:
+    distinct = list(dict.fromkeys(weaknesses))
     left_out = Counter(w.gravity for w in distinct[limit:])
     left_out_text = ", ".join(f"{count:,} {gravity}" for gravity, count in left_out.items())
     lines = [str(finding) for finding in distinct[:limit]]

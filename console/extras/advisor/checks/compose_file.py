@@ -97,7 +97,7 @@ def read_pairs(value: Any) -> dict[str, Any]:
     return dict(str(item).partition("=")[::2] for item in value) if isinstance(value, list) else {}
 
 
-def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
+def check_port(location: str, port: Any, *, is_member: bool = False) -> Iterator[Weakness]:
     """Yield the weakness of an item of `ports`. Without a port of the host it is published too, at a random one.
 
     Args:
@@ -115,7 +115,7 @@ def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[We
         return
     if reach is None or ports is None:
         reason = "has a variable without a default" if UNKNOWN_VALUE in host + target else "is in no form of Compose"
-        yield Weakness(UNREAD, where, f"`{port}` {reason}, so it may be open to other machines")
+        yield Weakness(UNREAD, location, f"`{port}` {reason}, so it may be open to other machines")
         return
     is_tcp = protocol.lower() in ("", "tcp")
     known_ports = [n for n in KNOWN_PORTS if is_tcp and int(ports[1]) <= n <= int(ports[2] or ports[1])]
@@ -127,7 +127,7 @@ def check_port(where: str, port: Any, *, is_member: bool = False) -> Iterator[We
         names = f"/{protocol}"
     yield Weakness(
         CRITICAL if (is_member and is_tcp) or CRITICAL_PORTS.keys() & known_ports else WARNING,
-        where,
+        location,
         f"port {target}{names} is open to {reach}",
         f"Bind it to 127.0.0.1, or protect it with TLS: `127.0.0.1:…:{target}`.",
     )
@@ -144,10 +144,10 @@ def _describe_reach(host: str) -> str | None:
     return "every address of this machine" if address.is_unspecified else f"the network of {address}"
 
 
-def find_secrets(where: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
+def find_secrets(location: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
     """Yield the secrets in the fields of a service, or of another part of the file."""
     for field, value in data.items():
-        place = f"{where}.{field}"
+        place = f"{location}.{field}"
         if field in _REFERENCE_FIELDS:
             continue
         if field in _PAIR_FIELDS:
@@ -161,13 +161,13 @@ def find_secrets(where: str, data: Mapping[str, Any]) -> Iterator[Weakness]:
             yield Weakness(CRITICAL, place, "a secret is in the file in plain text", _REMEDY)
 
 
-def _check_variable(where: str, name: str, value: str) -> Iterator[Weakness]:
+def _check_variable(location: str, name: str, value: str) -> Iterator[Weakness]:
     is_named = is_secret_name(name) and not _NO_SECRET_NAME.search(name)
     is_literal = bool(value) and UNKNOWN_VALUE not in value and not _NO_SECRET_VALUE.fullmatch(value)
     if _NO_PASSWORD_NAME.search(name) and is_true(value):
-        yield Weakness(WARNING, where, f"{name} lets everybody log in")
+        yield Weakness(WARNING, location, f"{name} lets everybody log in")
     elif (is_named and is_literal) or _has_secret(value):
-        yield Weakness(CRITICAL, where, f"the value of {name} is in the file in plain text", _REMEDY)
+        yield Weakness(CRITICAL, location, f"the value of {name} is in the file in plain text", _REMEDY)
 
 
 def _has_secret(text: str) -> bool:
@@ -203,12 +203,12 @@ def find_weaknesses(data: Mapping[str, Any]) -> list[Weakness]:
     weaknesses = []
     if not services:
         weaknesses.append(Weakness(UNREAD, "services", "there is no mapping of services"))
-    for name, own in services.items():
+    for name, own_fields in services.items():
         location = f"services.{name}"
-        if not isinstance(own, Mapping):
+        if not isinstance(own_fields, Mapping):
             weaknesses.append(Weakness(UNREAD, location, "it is no mapping of fields"))
             continue
-        service = _extend_service(own, services)
+        service = _extend_service(own_fields, services)
         weaknesses += [w for check in _SERVICE_CHECKS for w in check(location, service)]
     return [*weaknesses, *_check_other_parts(data)]
 
@@ -243,9 +243,9 @@ def _check_other_parts(data: Mapping[str, Any]) -> Iterator[Weakness]:
                 yield from _check_host_path(f"{field}.{name}", interpolate(options.get("device")))
 
 
-def _check_form(where: str, service: ComposeService) -> Iterator[Weakness]:
+def _check_form(location: str, service: ComposeService) -> Iterator[Weakness]:
     for field, value in service.items():
-        place = f"{where}.{field}"
+        place = f"{location}.{field}"
         if value in (None, "", [], {}):
             continue
         if field in _FILE_FIELDS or field == "extends":
@@ -264,18 +264,18 @@ def _check_form(where: str, service: ComposeService) -> Iterator[Weakness]:
             yield Weakness(UNREAD, place, "it is no field of a service that the checks know")
 
 
-def _check_ports(where: str, service: ComposeService) -> Iterator[Weakness]:
+def _check_ports(location: str, service: ComposeService) -> Iterator[Weakness]:
     is_member = _MEMBER_IMAGE.search(interpolate(service.get("image"))) is not None
     if interpolate(service.get("network_mode")) == "host":
         for port in _OPEN_LISTENER.findall(interpolate([service.get("entrypoint"), service.get("command")])):
-            yield from check_port(f"{where}.network_mode", port, is_member=is_member)
+            yield from check_port(f"{location}.network_mode", port, is_member=is_member)
     for port in read_list(service.get("ports")):
-        yield from check_port(f"{where}.ports", port, is_member=is_member)
+        yield from check_port(f"{location}.ports", port, is_member=is_member)
 
 
-def _check_mounts(where: str, service: ComposeService) -> Iterator[Weakness]:
+def _check_mounts(location: str, service: ComposeService) -> Iterator[Weakness]:
     if is_true(service.get("use_api_socket")):
-        yield from _check_host_path(f"{where}.use_api_socket", "/run/docker.sock")
+        yield from _check_host_path(f"{location}.use_api_socket", "/run/docker.sock")
     for volume in read_list(service.get("volumes")):
         if isinstance(volume, Mapping):
             source = interpolate(volume.get("source"))
@@ -284,72 +284,72 @@ def _check_mounts(where: str, service: ComposeService) -> Iterator[Weakness]:
             source, _, target = interpolate(re.sub(r"^\$(\{HOME\}|HOME\b)", "~", str(volume))).partition(":")
         if source == UNKNOWN_VALUE and not _SOCKET_PATH.search(target):
             yield Weakness(
-                UNREAD, f"{where}.volumes", f"a variable without a default names what is mounted at {target}"
+                UNREAD, f"{location}.volumes", f"a variable without a default names what is mounted at {target}"
             )
         elif target:  # a path alone is a new, empty volume
-            yield from _check_host_path(f"{where}.volumes", target if source == UNKNOWN_VALUE else source)
+            yield from _check_host_path(f"{location}.volumes", target if source == UNKNOWN_VALUE else source)
 
 
-def _check_host_path(where: str, source: str) -> Iterator[Weakness]:
+def _check_host_path(location: str, source: str) -> Iterator[Weakness]:
     path = posixpath.normpath(source)
     if _SOCKET_PATH.search(path):
         message = "the engine's socket is mounted: a process in this container can become root on the host"
-        yield Weakness(CRITICAL, where, message, "Remove it, or use a proxy that only allows reading.")
+        yield Weakness(CRITICAL, location, message, "Remove it, or use a proxy that only allows reading.")
     elif path in ("/", "//") or _HOST_PATH.fullmatch(path):
         gravity = WARNING if path.strip("/") else CRITICAL
-        yield Weakness(gravity, where, f"{path} of the host is mounted", "Mount only the folder that it needs.")
+        yield Weakness(gravity, location, f"{path} of the host is mounted", "Mount only the folder that it needs.")
 
 
-def _check_privileges(where: str, service: ComposeService) -> Iterator[Weakness]:
-    parts = {where: service, f"{where}.build": read_mapping(service.get("build"))}
+def _check_privileges(location: str, service: ComposeService) -> Iterator[Weakness]:
+    parts = {location: service, f"{location}.build": read_mapping(service.get("build"))}
     for hook in ("post_start", "pre_stop"):
-        parts |= {f"{where}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
+        parts |= {f"{location}.{hook}.{n}": read_mapping(step) for n, step in enumerate(read_list(service.get(hook)))}
     for place, part in parts.items():
         if is_true(part.get("privileged")):
             message = "the container has all rights of the host's root"
             yield Weakness(CRITICAL, f"{place}.privileged", message, "Add only the capability that it needs.")
     added_capabilities = {interpolate(c).upper().removeprefix("CAP_") for c in read_list(service.get("cap_add"))}
     if strong := sorted(_STRONG_CAPABILITIES & added_capabilities):
-        yield Weakness(WARNING, f"{where}.cap_add", f"{', '.join(strong)} gives rights outside the container")
+        yield Weakness(WARNING, f"{location}.cap_add", f"{', '.join(strong)} gives rights outside the container")
     for space in _NAMESPACE_FIELDS:
         if interpolate(service.get(space)) == "host":
             remedy = (
                 "Its ports are the host's, and network faults would hit the host." if space == "network_mode" else ""
             )
-            yield Weakness(WARNING, f"{where}.{space}", "it shares the host's namespace", remedy)
+            yield Weakness(WARNING, f"{location}.{space}", "it shares the host's namespace", remedy)
     for option in map(interpolate, read_list(service.get("security_opt"))):
         if re.search(r"unconfined|label[:=]disable", option):
-            yield Weakness(WARNING, f"{where}.security_opt", f"{option} disables a protection")
+            yield Weakness(WARNING, f"{location}.security_opt", f"{option} disables a protection")
     for field in ("devices", "device_cgroup_rules"):
         if service.get(field):
-            yield Weakness(WARNING, f"{where}.{field}", "the container can use devices of the host")
+            yield Weakness(WARNING, f"{location}.{field}", "the container can use devices of the host")
 
 
-def _check_labels(where: str, service: ComposeService) -> Iterator[Weakness]:
+def _check_labels(location: str, service: ComposeService) -> Iterator[Weakness]:
     labels = {name: interpolate(value).lower() for name, value in read_pairs(service.get("labels")).items()}
     production = any(value in ("production", "prod") for name, value in labels.items() if "env" in name.lower())
     if labels.get(ALLOW_LABEL) == "true" and production:
         yield Weakness(
             CRITICAL,
-            f"{where}.labels",
+            f"{location}.labels",
             f"it is labelled production, and {ALLOW_LABEL}=true allows faults",
             "The guard refuses them; remove the label.",
         )
 
 
-def _check_image_and_memory(where: str, service: ComposeService) -> Iterator[Weakness]:
+def _check_image_and_memory(location: str, service: ComposeService) -> Iterator[Weakness]:
     name = interpolate(service.get("image"))
     if name.endswith(UNKNOWN_VALUE):
-        yield Weakness(UNREAD, f"{where}.image", "a variable without a default gives its version")
+        yield Weakness(UNREAD, f"{location}.image", "a variable without a default gives its version")
     elif name and "@" not in name and (":" not in name.rpartition("/")[2] or name.endswith(":latest")):
         yield Weakness(
-            NOTE, f"{where}.image", f"{name} has no fixed version, so the next start may run another one", "Pin it."
+            NOTE, f"{location}.image", f"{name} has no fixed version, so the next start may run another one", "Pin it."
         )
     limits = read_mapping(read_mapping(read_mapping(service.get("deploy")).get("resources")).get("limits"))
     if not (service.get("mem_limit") or limits.get("memory") or service.get("extends")):
         yield Weakness(
             NOTE,
-            f"{where}.mem_limit",
+            f"{location}.mem_limit",
             "no memory limit: it may use up the host's memory, and the kernel may then kill any process",
         )
 

@@ -139,11 +139,11 @@ def list_unread(text: str) -> list[Weakness]:
     return unread or ([] if files else [Weakness(UNREAD, "the change", "it has no added or removed line")])
 
 
-def _check_line(changed: ChangedLine) -> Iterator[Weakness]:
-    location = f"{changed.file}:{changed.line}"
-    if changed.list_key == "ports:" and _COMPOSE_PATH.search(changed.file):
-        yield from check_port(location, changed.text.partition(" #")[0].strip("-\"' \t"))
-    literal = _PLAIN_ASSIGNMENT.sub("", changed.text)  # `token=token` passes a value on and contains no secret
+def _check_line(changed_line: ChangedLine) -> Iterator[Weakness]:
+    location = f"{changed_line.file}:{changed_line.line}"
+    if changed_line.list_key == "ports:" and _COMPOSE_PATH.search(changed_line.file):
+        yield from check_port(location, changed_line.text.partition(" #")[0].strip("-\"' \t"))
+    literal = _PLAIN_ASSIGNMENT.sub("", changed_line.text)  # `token=token` passes a value on and contains no secret
     if redact_secrets(literal) != literal:
         yield Weakness(
             CRITICAL,
@@ -151,10 +151,10 @@ def _check_line(changed: ChangedLine) -> Iterator[Weakness]:
             "a secret is written into the change",
             "Remove it, and replace the secret, as it has been exposed.",
         )
-    for gravity, pattern, what, remedy in _LINE_PATTERNS:
-        if re.search(pattern, changed.text):
-            yield Weakness(gravity, location, what, remedy)
-    if _TEST_PATH.search(changed.file) and re.search(r"\bsleep\(\s*[\d.]+", changed.text):
+    for gravity, pattern, description, remedy in _LINE_PATTERNS:
+        if re.search(pattern, changed_line.text):
+            yield Weakness(gravity, location, description, remedy)
+    if _TEST_PATH.search(changed_line.file) and re.search(r"\bsleep\(\s*[\d.]+", changed_line.text):
         yield Weakness(
             WARNING, location, "a test sleeps for a fixed time and fails on a busy machine", "Wait for the condition."
         )
@@ -203,7 +203,7 @@ def format_plan(diff: str) -> str:
 
 
 def _list_changed_texts(diff: str) -> Iterator[tuple[str, str]]:
-    for changed in parse_changes(diff):
-        if not _PROSE_PATH.search(changed.file) and not changed.text.lstrip().startswith(("#", "//")):
-            name = clean_line(changed.file, 120).replace("`", "")
-            yield f"{name}:{changed.line}", f"{changed.list_key} {changed.text}"
+    for changed_line in parse_changes(diff):
+        if not _PROSE_PATH.search(changed_line.file) and not changed_line.text.lstrip().startswith(("#", "//")):
+            name = clean_line(changed_line.file, 120).replace("`", "")
+            yield f"{name}:{changed_line.line}", f"{changed_line.list_key} {changed_line.text}"

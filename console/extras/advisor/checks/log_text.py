@@ -313,7 +313,7 @@ class LogSummary:
         return rows
 
     def _list_restarts(self) -> list[str]:
-        all_processes = [(w, name, p) for w, named in self._processes.items() for name, p in named.items()]
+        all_processes = [(w, name, p) for w, by_name in self._processes.items() for name, p in by_name.items()]
         all_processes = [(w, name, p) for w, name, p in all_processes if p.starts > 1 or p.abrupt_starts]
         all_processes.sort(key=lambda item: -item[2].abrupt_starts)
         rows = []

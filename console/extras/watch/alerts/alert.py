@@ -68,7 +68,7 @@ class IncidentAlerts:
         self._register = register if register is not None else AlertRegister()
         # Alerts of an earlier watch, until their incidents are seen again or have ended. Escalations have no fault
         # here: their tickets say when they end.
-        self._earlier_alerts = {key: earlier for key, earlier in self._register if earlier.fault}
+        self._earlier_alerts = {key: earlier_alert for key, earlier_alert in self._register if earlier_alert.fault}
         cluster = session.rpartition("/")[0]
         self._place = f"{cluster}: " if cluster else ""  # several consoles may report to one chat
         self._keys: dict[str, str] = {}  # by incident
@@ -79,10 +79,10 @@ class IncidentAlerts:
 
     def list_due_alerts(
         self,
-        diagnosed: Sequence[DiagnosedIncident],
+        diagnosed_incidents: Sequence[DiagnosedIncident],
         now: float,
         wall: float,
-        injected: Sequence[str] = (),
+        injected_faults: Sequence[str] = (),
         *,
         seeing: bool = True,
     ) -> list[Alert]:
@@ -91,11 +91,11 @@ class IncidentAlerts:
         Args:
             now: Session seconds.
             wall: Unix seconds.
-            injected: Faults that are injected in this lab now, for the reader.
+            injected_faults: Faults that are injected in this lab now, for the reader.
             seeing: Whether the cluster can be observed.
         """
         due_alerts = []
-        for j in diagnosed:
+        for j in diagnosed_incidents:
             incident = j.incident
             verdict = j.diagnosis
             if incident.id in self._ended_incidents and not self._has_returned(incident, now):
@@ -105,25 +105,27 @@ class IncidentAlerts:
             if phase is None:
                 continue
             self._keys[incident.id] = key
-            due_alerts.append(self._build_alert(key, j, phase, wall, injected))
+            due_alerts.append(self._build_alert(key, j, phase, wall, injected_faults))
             if phase is Phase.OVER:
                 self._ended_incidents[incident.id] = None
             else:
                 self._register.record_alert(key, LastAlert(incident.component, verdict.severity, verdict.fault, wall))
-        return [*due_alerts, *self._end_merged(diagnosed, wall), *self._end_earlier_alerts(now, wall, seeing)]
+        return [*due_alerts, *self._end_merged(diagnosed_incidents, wall), *self._end_earlier_alerts(now, wall, seeing)]
 
-    def _end_merged(self, diagnosed: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
+    def _end_merged(self, diagnosed_incidents: Sequence[DiagnosedIncident], wall: float) -> list[Alert]:
         """End the alerts of incidents that turned out to be part of another one."""
-        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed} - self._ended_incidents.keys()
+        merged_ids = self._keys.keys() - {j.incident.id for j in diagnosed_incidents} - self._ended_incidents.keys()
         self._ended_incidents.update(dict.fromkeys(merged_ids))
         sent_alerts = ((self._keys[name], self._register.get(self._keys[name])) for name in sorted(merged_ids))
         return [
-            self._build_end(key, last, "It is part of another incident.", wall) for key, last in sent_alerts if last
+            self._build_end(key, last_alert, "It is part of another incident.", wall)
+            for key, last_alert in sent_alerts
+            if last_alert
         ]
 
-    def _build_end(self, key: str, last: LastAlert, text: str, wall: float) -> Alert:
-        title = f"{self._place}ended: {last.fault} of {last.component}"
-        return Alert(key, Phase.OVER, last.severity, last.fault, last.component, title, text, wall)
+    def _build_end(self, key: str, last_alert: LastAlert, text: str, wall: float) -> Alert:
+        title = f"{self._place}ended: {last_alert.fault} of {last_alert.component}"
+        return Alert(key, Phase.OVER, last_alert.severity, last_alert.fault, last_alert.component, title, text, wall)
 
     def _has_returned(self, incident: Incident, now: float) -> bool:
         """Return whether an incident whose end was reported has returned."""
@@ -145,7 +147,10 @@ class IncidentAlerts:
         began_later = since is not None and incident.began > since + PRESENT_AT_START_S
         if began_later or not incident.sure or incident.ended is not None:
             return ""
-        key = next((k for k, earlier in self._earlier_alerts.items() if earlier.component == incident.component), "")
+        key = next(
+            (k for k, earlier_alert in self._earlier_alerts.items() if earlier_alert.component == incident.component),
+            "",
+        )
         if key:
             del self._earlier_alerts[key]
             self._keys[incident.id] = key
@@ -162,9 +167,11 @@ class IncidentAlerts:
         earlier_alerts = self._earlier_alerts
         self._earlier_alerts = {}
         text = "It has ended, at a time when no watch was running."
-        return [self._build_end(key, last, text, wall) for key, last in earlier_alerts.items()]
+        return [self._build_end(key, last_alert, text, wall) for key, last_alert in earlier_alerts.items()]
 
-    def _build_alert(self, key: str, j: DiagnosedIncident, phase: Phase, wall: float, injected: Sequence[str]) -> Alert:
+    def _build_alert(
+        self, key: str, j: DiagnosedIncident, phase: Phase, wall: float, injected_faults: Sequence[str]
+    ) -> Alert:
         verdict = j.diagnosis
         component = j.incident.component or "the cluster"
         prefix = {Phase.BEGAN: "", Phase.CHANGED: "now ", Phase.OVER: "ended: "}[phase]
@@ -176,7 +183,7 @@ class IncidentAlerts:
             fault=verdict.fault,
             component=j.incident.component,
             title=clean_line(f"{self._place}{prefix}{verdict.fault} of {component} ({verdict.confidence:.0%})", 200),
-            text=build_text(*lines, injected=injected),
+            text=build_text(*lines, injected=injected_faults),
             at=wall,
         )
 

@@ -32,17 +32,17 @@ PAGERDUTY_URL = "https://events.pagerduty.com/v2/enqueue"
 DEADLINE_S = 10.0
 
 
-def describe_refusal(logged: Sequence[tuple[str, str]]) -> str:
+def describe_refusal(log_lines: Sequence[tuple[str, str]]) -> str:
     """Return the summary with the first words of the answer.
 
     The summary names the status; the answer itself, or the error of the connection, stands in a line for debugging.
     Such a line also holds the address, which is a secret, so only known parts of it are passed on.
 
     Args:
-        logged: Level and text of apprise's lines.
+        log_lines: Level and text of apprise's lines.
     """
-    summary = next((text for level, text in reversed(logged) if level in ("WARNING", "ERROR")), "it gave no reason")
-    details = [detail for level, text in logged if level == "DEBUG" and (detail := _read_detail(text))]
+    summary = next((text for level, text in reversed(log_lines) if level in ("WARNING", "ERROR")), "it gave no reason")
+    details = [detail for level, text in log_lines if level == "DEBUG" and (detail := _read_detail(text))]
     return clean_line(": ".join([summary.rstrip(". "), *details[-1:]]), 250)
 
 

@@ -36,8 +36,8 @@ class Escalation:
     """Escalates the tickets of one lab.
 
     Args:
-        who: The name for entries in their history.
-        injected: Lists the faults that are injected now.
+        actor: The name for entries in their history.
+        list_injected_faults: Lists the faults that are injected now.
         wall: Returns Unix seconds.
     """
 
@@ -45,21 +45,21 @@ class Escalation:
         self,
         db: Database,
         lab: str,
-        who: str,
+        actor: str,
         routes: Sequence[AlertRoute],
         router: AlertRouter,
         register: AlertRegister,
         wall: Callable[[], float],
-        injected: Callable[[], Sequence[str]] = lambda: (),
+        list_injected_faults: Callable[[], Sequence[str]] = lambda: (),
     ) -> None:
         self._db = db
         self._lab = lab
-        self._actor = who
+        self._actor = actor
         self._routes = [r for r in routes if r.unacknowledged]
         self._router = router
         self._register = register
         self._wall = wall
-        self._list_injected_faults = injected
+        self._list_injected_faults = list_injected_faults
 
     async def run(self) -> None:
         """Escalate until cancelled."""
@@ -193,7 +193,7 @@ class ProblemAlerts:
         incidents: Sequence[Incident],
         now: float,
         wall: float,
-        injected: Sequence[str] = (),
+        injected_faults: Sequence[str] = (),
         *,
         seeing: bool = True,
     ) -> list[Alert]:
@@ -214,16 +214,16 @@ class ProblemAlerts:
                 key = f"{self._key_prefix}{problem.kind}/{problem.component}"
                 self._open_problems[key] = problem, self._open_problems.get(key, (problem, now, now))[1], now
         due_alerts = []
-        for key, (problem, first, last) in list(self._open_problems.items()):
-            if now - last >= PROBLEM_ENDED_S:
+        for key, (problem, first_seen, last_seen) in list(self._open_problems.items()):
+            if now - last_seen >= PROBLEM_ENDED_S:
                 del self._open_problems[key]
             elif (
                 key not in self._reported_keys
-                and last - first >= MIN_PROBLEM_S
+                and last_seen - first_seen >= MIN_PROBLEM_S
                 and problem.component not in explained_components
             ):
                 self._reported_keys.add(key)
-                due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected))
+                due_alerts.append(self._build_alert(key, Phase.BEGAN, problem, wall, injected_faults))
         ended_keys = [key for key in self._reported_keys if key not in self._open_problems and now >= PROBLEM_ENDED_S]
         for key in ended_keys:
             self._reported_keys.remove(key)
@@ -233,7 +233,7 @@ class ProblemAlerts:
         return due_alerts
 
     def _build_alert(
-        self, key: str, phase: Phase, problem: HealthProblem, wall: float, injected: Sequence[str]
+        self, key: str, phase: Phase, problem: HealthProblem, wall: float, injected_faults: Sequence[str]
     ) -> Alert:
         severity = "critical" if problem.kind == LOST_MAJORITY else "warning"
         prefix = "ended: " if phase is Phase.OVER else ""
@@ -244,6 +244,6 @@ class ProblemAlerts:
             fault=problem.kind,
             component=problem.component,
             title=clean_line(f"{self._cluster}: {prefix}{problem.text}", 200),
-            text=build_text(f"{prefix}{problem.text}", injected=injected),
+            text=build_text(f"{prefix}{problem.text}", injected=injected_faults),
             at=wall,
         )

@@ -66,8 +66,8 @@ class Outbox:
             file.flush()
             os.fsync(file.fileno())
         temporary.replace(self._folder / name)
-        for old in self._list_files()[:-MAX_ALERTS]:
-            old.unlink(missing_ok=True)
+        for old_file in self._list_files()[:-MAX_ALERTS]:
+            old_file.unlink(missing_ok=True)
 
     def list_alerts(self, route: str) -> list[QueuedAlert]:
         """List the alerts for a route that have not arrived yet, oldest first.
@@ -88,12 +88,12 @@ class Outbox:
                 alerts.append(QueuedAlert(path, route, stored.alert))
         return [*alerts, *(letter for letter in list(self._unwritten) if letter.route == route)]
 
-    def remove_alert(self, queued: QueuedAlert) -> None:
+    def remove_alert(self, queued_alert: QueuedAlert) -> None:
         """Remove an alert that has arrived, or never will."""
-        if queued.path is None:
-            self._unwritten.remove(queued)
+        if queued_alert.path is None:
+            self._unwritten.remove(queued_alert)
         else:
-            _remove_file(queued.path)
+            _remove_file(queued_alert.path)
 
     def lock_route(self, route: str) -> IO[str] | None:
         """Return a lock on the route that is held until it is closed; None while another watch of this data folder

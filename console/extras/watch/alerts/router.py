@@ -96,7 +96,7 @@ class DeliveryTracker:
                     self._add_unsent(key, delivery)
 
     def _add_unsent(self, key: str, delivery: _Delivery) -> None:
-        failures = clean_line("; ".join(f"{name}: {why}" for name, why in delivery.reasons.items()), 300)
+        failures = clean_line("; ".join(f"{name}: {reason}" for name, reason in delivery.reasons.items()), 300)
         before = self._unsent_alerts.get(key)
         self._unsent_alerts[key] = UnsentAlert(
             delivery.title, failures, before.at if before is not None else time.time()
@@ -142,16 +142,16 @@ class RouteQueue:
             if lock is None:
                 return
             try:
-                for queued in await asyncio.to_thread(self._outbox.list_alerts, self._route.name):
-                    if time.time() < self._next_at or not await self._try_delivery(queued):
+                for queued_alert in await asyncio.to_thread(self._outbox.list_alerts, self._route.name):
+                    if time.time() < self._next_at or not await self._try_delivery(queued_alert):
                         return
             finally:
                 lock.close()
 
-    async def _try_delivery(self, queued: QueuedAlert) -> bool:
+    async def _try_delivery(self, queued_alert: QueuedAlert) -> bool:
         """Try to deliver one alert, and return whether the next one may follow."""
         try:
-            await asyncio.to_thread(self._send_alert, queued.alert)
+            await asyncio.to_thread(self._send_alert, queued_alert.alert)
         except (DeliveryError, RouteError) as error:
             requested_wait_s = error.wait_s if isinstance(error, DeliveryError) else 0.0
             self._pause = min(MAX_PAUSE_S, max(MIN_PAUSE_S, self._pause * 2))
@@ -159,14 +159,14 @@ class RouteQueue:
             if self.error != str(error):
                 LOG.warning("alerts to %s do not arrive: %s", self._route.name, error)
             self.error = str(error)
-            self._report(queued.alert, self._route.name, self.error)
+            self._report(queued_alert.alert, self._route.name, self.error)
             if not (isinstance(error, DeliveryError) and error.final):
                 return False
         else:
             self._pause = 0.0
             self.error = ""
-            self._report(queued.alert, self._route.name, "")
-        await asyncio.to_thread(self._outbox.remove_alert, queued)
+            self._report(queued_alert.alert, self._route.name, "")
+        await asyncio.to_thread(self._outbox.remove_alert, queued_alert)
         return True
 
     def _send_alert(self, alert: Alert) -> None:

@@ -163,9 +163,9 @@ class SlashCommands:
             LOG.exception("the chat command %s", command.name)
             return "The command failed; the console's log has the error."
 
-    def _is_too_frequent(self, who: str) -> bool:
+    def _is_too_frequent(self, user: str) -> bool:
         now = time.monotonic()
-        times = self._request_times[who]
+        times = self._request_times[user]
         while times and times[0] < now - MINUTE_S:
             times.popleft()
         times.append(now)

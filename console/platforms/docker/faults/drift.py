@@ -35,8 +35,8 @@ def read_declared_limits(containers: Iterable[InstanceFacts]) -> dict[str, dict[
     for file in dict.fromkeys(
         f for container in containers for f in container.labels.get(CONFIG_FILES_LABEL, "").split(",") if f
     ):
-        for service, given in _read_services(Path(file)).items():
-            limits.setdefault(service, {}).update(_parse_limits(given))
+        for service, service_config in _read_services(Path(file)).items():
+            limits.setdefault(service, {}).update(_parse_limits(service_config))
     return limits
 
 
@@ -65,9 +65,9 @@ def _parse_limits(service: Mapping[str, Any]) -> dict[str, int]:
         "CpuQuota": (int, service.get("cpu_quota", 0)),
     }
     limits: dict[str, int] = {}
-    for name, (read, value) in parsers.items():
+    for name, (parse, value) in parsers.items():
         with suppress(ValueError, TypeError, DockerException):
-            limits[name] = round(read(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
+            limits[name] = round(parse(_VARIABLE_PATTERN.sub(lambda m: os.environ.get(m[1]) or m[2], str(value))))
     return limits
 
 
@@ -94,12 +94,16 @@ async def find_drift(lab: DockerLab) -> list[str]:
         return [*drifts, f"PD's settings could not be read: {error}"]
 
 
-def _compare_limits(container: InstanceFacts, expected: Mapping[str, int]) -> list[str]:
+def _compare_limits(container: InstanceFacts, expected_limits: Mapping[str, int]) -> list[str]:
     wrong = [
         (name, _normalize_limit(container.limits.get(name)), _normalize_limit(value))
-        for name, value in expected.items()
+        for name, value in expected_limits.items()
     ]
-    return [f"{container.service}: {name} is {now}, not {baseline}" for name, now, baseline in wrong if now != baseline]
+    return [
+        f"{container.service}: {name} is {current_value}, not {baseline}"
+        for name, current_value, baseline in wrong
+        if current_value != baseline
+    ]
 
 
 def _find_peer_limits(container: InstanceFacts, containers: Sequence[InstanceFacts]) -> dict[str, int]:

@@ -32,26 +32,26 @@ class HeldFault(Struct, frozen=True):
     find_traces: Callable[[str], list[str]] = _list_lines  # returns the lines of `show` that belong to the fault
 
 
-async def check_effect(lab: DockerLab, undo: HelperUndo, held: HeldFault, absent: str) -> list[str]:
+async def check_effect(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, absent: str) -> list[str]:
     """Return the traces of the fault. Raises NoEffectError with the message `absent` if there are none."""
-    traces = held.find_traces(await _run_command(lab, undo, held, held.show))
+    traces = held_fault.find_traces(await _run_command(lab, undo, held_fault, held_fault.show))
     if not traces:
         raise NoEffectError(absent)
     return traces
 
 
-async def revert(lab: DockerLab, undo: HelperUndo, held: HeldFault) -> None:
+async def revert(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault) -> None:
     """Revert the fault, read back that it is gone, and only then remove its helper. Raises EngineError."""
     name = helper.build_helper_name(undo["id"])
     if not undo.get("seen_clean") and not await _has_ended_itself(lab, name):
-        await _run_command(lab, undo, held, held.revert)
-        if traces := held.find_traces(await _run_command(lab, undo, held, held.show)):
+        await _run_command(lab, undo, held_fault, held_fault.revert)
+        if traces := held_fault.find_traces(await _run_command(lab, undo, held_fault, held_fault.show)):
             raise EngineError(f"still there: {traces[0][:120]}")
     undo["seen_clean"] = True
     await lab.engine.remove(name)
 
 
-async def verify(lab: DockerLab, undo: HelperUndo, held: HeldFault, clean: str) -> list[Check]:
+async def verify(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, clean: str) -> list[Check]:
     """Check that neither the fault nor its helper is left, and that the target is well.
 
     A fault that `revert` has seen gone can only come back with its helper, so it is not looked for again.
@@ -62,18 +62,18 @@ async def verify(lab: DockerLab, undo: HelperUndo, held: HeldFault, clean: str) 
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
         return [Check(False, "its helper is still there", final=False)]
     if not undo.get("seen_clean"):
-        if traces := held.find_traces(await helper.run_once(lab, undo["id"], held.show, held.spec)):
+        if traces := held_fault.find_traces(await helper.run_once(lab, undo["id"], held_fault.show, held_fault.spec)):
             return [Check(False, f"still there: {traces[0][:120]}", final=False)]
         undo["seen_clean"] = True
     return [Check(True, clean), *await check_running(lab, undo)]
 
 
-async def _run_command(lab: DockerLab, undo: HelperUndo, held: HeldFault, command: tuple[str, ...]) -> str:
+async def _run_command(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, command: tuple[str, ...]) -> str:
     """Run a `chx` command in the helper that holds the fault, or in a new one if that helper was killed."""
     name = helper.build_helper_name(undo["id"])
     if not (await _read_state(lab, name)).get("Running"):
         _log.info("%s does not run; a new helper runs chx %s", name, command[0])
-        return await helper.run_once(lab, undo["id"], command, held.spec)
+        return await helper.run_once(lab, undo["id"], command, held_fault.spec)
     code, output = await lab.engine.execute(name, ["chx", *command])
     if code:
         raise EngineError(f"{name}: {output.strip()[-200:] or f'chx {command[0]} ended with code {code}'}")

@@ -146,9 +146,9 @@ async def run_once(lab: DockerLab, injection: str, command: tuple[str, ...], spe
         await finish_despite_cancel(lab.start_cleanup(_remove_container(lab, name, creating_task)))
 
 
-async def _remove_container(lab: DockerLab, name: str, creating: asyncio.Task[str]) -> None:
-    await asyncio.wait({creating})  # a cancelled call still creates the container, so removing has to wait for it
-    if not creating.cancelled() and (error := creating.exception()) is not None:
+async def _remove_container(lab: DockerLab, name: str, create_task: asyncio.Task[str]) -> None:
+    await asyncio.wait({create_task})  # a cancelled call still creates the container, so removing has to wait for it
+    if not create_task.cancelled() and (error := create_task.exception()) is not None:
         _log.info("%s: %s; should it be made after all, a sweep finds it", name, error)
     deadline = time.monotonic() + ONE_SHOT_TIMEOUT_S
     while True:

@@ -135,10 +135,10 @@ def _build_connect_arguments(endpoint: Endpoint) -> dict[str, Any]:
     return {k: v for k, v in options.items() if v}
 
 
-def _list_missing(present: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
-    have = set(present.get("Aliases") or ())
+def _list_missing(present_networks: Mapping[str, Any], endpoint: Endpoint) -> list[str]:
+    have = set(present_networks.get("Aliases") or ())
     missing_parts = [f"alias {a}" for a in endpoint["aliases"] if a not in have]
-    address = (present.get("IPAMConfig") or {}).get("IPv4Address") or present.get("IPAddress")
+    address = (present_networks.get("IPAMConfig") or {}).get("IPv4Address") or present_networks.get("IPAddress")
     if endpoint["ipv4"] and address != endpoint["ipv4"]:
         missing_parts.append(f"address {endpoint['ipv4']}")
     return missing_parts

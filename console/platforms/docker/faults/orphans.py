@@ -31,44 +31,44 @@ SCAN_MARK = "scan"  # stands for the id of an injection on the helpers of a scan
 T = TypeVar("T")
 
 
-async def sweep(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> Sweep:
-    """Remove every leftover that belongs to none of the `live` injections.
+async def sweep(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> Sweep:
+    """Remove every leftover that belongs to no injection of `live_ids`.
 
     Returns what was found, each with the error if it could not be removed.
 
     Args:
         containers: Ids of the containers that carry live injections; they are not scanned.
     """
-    swept = await sweep_helpers(lab, live)
+    swept = await sweep_helpers(lab, live_ids)
     injections, joined_containers = await _find_owned_elsewhere(lab)
-    live = {*live, *injections}
+    live_ids = {*live_ids, *injections}
     containers = {*containers, *joined_containers}
-    return swept + await _scan_containers(lab, containers, lambda container: _sweep_container(lab, container, live))
+    return swept + await _scan_containers(lab, containers, lambda container: _sweep_container(lab, container, live_ids))
 
 
-async def sweep_helpers(lab: DockerLab, live: Collection[str]) -> Sweep:
+async def sweep_helpers(lab: DockerLab, live_ids: Collection[str]) -> Sweep:
     """Remove leftover helper containers only, which costs one query. Raises EngineError.
 
     They are helpers that were created late, or whose maker died while it used them.
     """
-    rows = await _list_orphaned_rows(lab, live)
+    rows = await _list_orphaned_rows(lab, live_ids)
     return [(_build_orphan(row), await _try_removal(remove_helper(lab, row))) for row in rows]
 
 
-async def list_orphans(lab: DockerLab, live: Collection[str], containers: Collection[str]) -> list[Orphan]:
+async def list_orphans(lab: DockerLab, live_ids: Collection[str], containers: Collection[str]) -> list[Orphan]:
     """Return what `sweep` would remove, without removing it. Raises EngineError."""
     injections, joined_containers = await _find_owned_elsewhere(lab)
-    live = {*live, *injections}
+    live_ids = {*live_ids, *injections}
     containers = {*containers, *joined_containers}
 
     async def find_unknown_marks(container: InstanceFacts) -> list[Orphan]:
-        return [o for o in await _find_marks(lab, container) if o.injection not in live]
+        return [o for o in await _find_marks(lab, container) if o.injection not in live_ids]
 
-    return await list_orphaned_helpers(lab, live) + await _scan_containers(lab, containers, find_unknown_marks)
+    return await list_orphaned_helpers(lab, live_ids) + await _scan_containers(lab, containers, find_unknown_marks)
 
 
 async def _scan_containers(
-    lab: DockerLab, left_alone: Collection[str], ask: Callable[[InstanceFacts], Awaitable[list[T]]]
+    lab: DockerLab, left_alone: Collection[str], send_request: Callable[[InstanceFacts], Awaitable[list[T]]]
 ) -> list[T]:
     """Return the responses for every running container that is not to be left alone."""
     if await lab.engine.find_image(helper.HELPER_IMAGE) is None:
@@ -81,25 +81,25 @@ async def _scan_containers(
 
     async def scan_with_limit(container: InstanceFacts) -> list[T]:
         async with gate:
-            return await ask(container)
+            return await send_request(container)
 
     async with asyncio.TaskGroup() as group:  # when cancelled, it waits until every scan has removed its helper
         scans = [group.create_task(scan_with_limit(c)) for c in to_scan]
     return [response for task in scans for response in task.result()]
 
 
-async def list_orphaned_helpers(lab: DockerLab, live: Collection[str]) -> list[Orphan]:
+async def list_orphaned_helpers(lab: DockerLab, live_ids: Collection[str]) -> list[Orphan]:
     """Return the helper containers in this lab whose injection is unknown. Raises EngineError."""
-    return [_build_orphan(row) for row in await _list_orphaned_rows(lab, live)]
+    return [_build_orphan(row) for row in await _list_orphaned_rows(lab, live_ids)]
 
 
-async def _list_orphaned_rows(lab: DockerLab, live: Collection[str]) -> list[dict[str, Any]]:
+async def _list_orphaned_rows(lab: DockerLab, live_ids: Collection[str]) -> list[dict[str, Any]]:
     rows = []
     lead = await lab.read_clock_lead(lab.host)
     for row in await _list_helper_rows(lab):
         orphan = _build_orphan(row)
         if (
-            orphan.injection not in live
+            orphan.injection not in live_ids
             and not _may_be_in_use(row, _read_name(row), lead)
             and not helper_owner.is_owned_elsewhere(row.get("Labels") or {}, lab.folder)
         ):
@@ -140,8 +140,8 @@ async def _find_owned_elsewhere(lab: DockerLab) -> tuple[set[str], set[str]]:
     return {str(r["Labels"][HELPER_LABEL]) for r in foreign_helpers}, joined_ids
 
 
-async def _sweep_container(lab: DockerLab, container: InstanceFacts, live: Collection[str]) -> Sweep:
-    marks = [o for o in await _find_marks(lab, container) if o.injection not in live]
+async def _sweep_container(lab: DockerLab, container: InstanceFacts, live_ids: Collection[str]) -> Sweep:
+    marks = [o for o in await _find_marks(lab, container) if o.injection not in live_ids]
     orphans = [o for o in marks if not o.unchecked_reason]
     if not orphans:
         return [(o, o.unchecked_reason) for o in marks]

@@ -96,48 +96,48 @@ def _get_direction(spec: InjectionSpec) -> str:
     return _DIRECTION_WORDS[int(spec.params["direction"])]
 
 
-def list_addresses(target: InstanceFacts, others: Iterable[InstanceFacts], spec: InjectionSpec) -> str:
+def list_addresses(target: InstanceFacts, other_instances: Iterable[InstanceFacts], spec: InjectionSpec) -> str:
     """Return the others' addresses as the target reaches them, comma separated.
 
     Raises PlatformError if there is none, if one on another host is unknown, or if they cannot be told apart from those
     of containers that are not meant.
     """
-    peers = [o for o in others if o.id != target.id]
-    for other in peers:
-        if other.running and other.host != target.host and not _list_reached(target, other):
+    peers = [o for o in other_instances if o.id != target.id]
+    for peer in peers:
+        if peer.running and peer.host != target.host and not _list_reached(target, peer):
             raise EngineError(
-                f"{target.service} cannot be cut off from {other.service} on {other.host}, whose address is unknown: "
+                f"{target.service} cannot be cut off from {peer.service} on {peer.host}, whose address is unknown: "
                 f"let it advertise an IP address, or name it in the extra_hosts of {target.service}"
             )
-    addresses = {a for other in peers for a in _list_reached(target, other)}
+    addresses = {a for peer in peers for a in _list_reached(target, peer)}
     if not addresses:
         raise EngineError(
             f"there is no container to cut {target.service} off from: none has an address on its networks"
         )
     bystanders = [o for o in spec.others if o.id != target.id and o.id not in {m.id for m in peers}]
-    for other in bystanders:
-        if shared_addresses := addresses & _list_reached(target, other):
+    for bystander in bystanders:
+        if shared_addresses := addresses & _list_reached(target, bystander):
             raise EngineError(
-                f"{target.service} reaches {other.service} at {min(shared_addresses)} too, "
+                f"{target.service} reaches {bystander.service} at {min(shared_addresses)} too, "
                 "so it would be cut off as well"
             )
     return ",".join(sorted(addresses))
 
 
-def _list_reached(target: InstanceFacts, other: InstanceFacts) -> set[str]:
+def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
     hosts the addresses that it advertises or that the target's hosts file has for it."""
     shared_addresses = {
         str(endpoint["IPAddress"])
-        for name, endpoint in other.networks.items()
+        for name, endpoint in peer.networks.items()
         if name in target.networks
         and endpoint.get("IPAddress")
-        and (other.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
+        and (peer.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
     }
-    if shared_addresses or other.host == target.host:
+    if shared_addresses or peer.host == target.host:
         return shared_addresses
-    hosts = {get_host(a) for a in list_advertised_addresses(other.command)}
-    hosts = {target.extra_hosts.get(name, name) for name in hosts or {other.service}}
+    hosts = {get_host(a) for a in list_advertised_addresses(peer.command)}
+    hosts = {target.extra_hosts.get(name, name) for name in hosts or {peer.service}}
     return {h for h in hosts if is_ip_address(h) and h not in ("127.0.0.1", "0.0.0.0", "::1", "::")}  # noqa: S104
 
 

@@ -215,8 +215,8 @@ async def _remove_desired_states(pods: KubePods, resource: str, pod: str, source
             key: list(read_list(read_mapping(chaos_object.get("spec")).get(key))) for key in _DESIRED_STATE_LISTS
         }
         kept_records = {
-            key: [w for w in listed if read_mapping(w).get("source") != source]
-            for key, listed in desired_states.items()
+            key: [w for w in listed_states if read_mapping(w).get("source") != source]
+            for key, listed_states in desired_states.items()
         }
         # With the version, the server refuses if another object has added a desired state meanwhile.
         version = {"resourceVersion": read_mapping(chaos_object.get("metadata")).get("resourceVersion")}

@@ -76,11 +76,11 @@ def format_exhausted_backoff(region: int) -> str:
     )
 
 
-def format_pd_switch(new: str, old: str) -> str:
+def format_pd_switch(new_leader: str, old_leader: str) -> str:
     """Format the line for a change to another PD leader."""
     return (
-        f'[INFO] [base_client.go:350] ["[pd] switch leader"] [new-leader=http://{new}:2379] '
-        f"[old-leader={f'http://{old}:2379' if old else ''}]"
+        f'[INFO] [base_client.go:350] ["[pd] switch leader"] [new-leader=http://{new_leader}:2379] '
+        f"[old-leader={f'http://{old_leader}:2379' if old_leader else ''}]"
     )
 
 

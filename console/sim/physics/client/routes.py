@@ -129,13 +129,13 @@ class Routes:
         self._weights[store] += region.weight  # type: ignore[assignment]
         self._store_by_region[region.id] = store
 
-    def _estimate_ready_time(self, region: Region, lost: LostRegion) -> float:
+    def _estimate_ready_time(self, region: Region, lost_region: LostRegion) -> float:
         """Return the time when the client will use the region again."""
         now = self.kernel.now
         chance = self.kernel.chance("client")
-        if region.leader == lost.store:
+        if region.leader == lost_region.store:
             return now + chance.uniform(0.0, 0.1)
-        old = self.links.get(lost.store)
+        old = self.links.get(lost_region.store)
         aware = old.noticed_at if old is not None and not old.up else now
         return max(now, aware) + chance.uniform(*LEADER_DISCOVERY_S)
 

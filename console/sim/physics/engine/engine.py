@@ -197,9 +197,9 @@ class SimEngine:
         delay = self.kernel.chance("engine").uniform(*NETWORK_EXIT_S) if left_networks else 0.005
         self.kernel.call_later(delay, lambda: self._finish_exit(container, left_networks, network_exit))
 
-    def _finish_exit(self, container: SimContainer, left: list[Network], network_exit: SimOperation) -> None:
+    def _finish_exit(self, container: SimContainer, left_networks: list[Network], network_exit: SimOperation) -> None:
         """Report the left networks, complete the stop, and apply the restart policy or the automatic removal."""
-        for network in left:
+        for network in left_networks:
             self.emit_network(network, container, "disconnect")
         if self._network_exits.get(container.id) is network_exit:
             del self._network_exits[container.id]

@@ -71,8 +71,8 @@ class SimTimer:
 
     __slots__ = ("action", "when")
 
-    def __init__(self, when: float, action: Action) -> None:
-        self.when = when
+    def __init__(self, due_time: float, action: Action) -> None:
+        self.when = due_time
         self.action: Action | None = action
 
     def cancel(self) -> None:
@@ -93,9 +93,9 @@ class SimTimeline:
         self._heap: list[tuple[float, int, SimTimer]] = []
         self._order = count()
 
-    def call_at(self, when: float, action: Action) -> SimTimer:
-        """Run `action` at `when`, or now if `when` has passed."""
-        timer = SimTimer(max(when, self.now), action)
+    def call_at(self, due_time: float, action: Action) -> SimTimer:
+        """Run `action` at `due_time`, or now if `due_time` has passed."""
+        timer = SimTimer(max(due_time, self.now), action)
         heapq.heappush(self._heap, (timer.when, next(self._order), timer))
         return timer
 
@@ -109,16 +109,16 @@ class SimTimeline:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
-    def advance(self, to: float) -> None:
-        """Run every event up to and including `to`. Time never goes back."""
-        while (due_at := self.get_next_time()) is not None and due_at <= to:
+    def advance(self, end_time: float) -> None:
+        """Run every event up to and including `end_time`. Time never goes back."""
+        while (due_at := self.get_next_time()) is not None and due_at <= end_time:
             timer = heapq.heappop(self._heap)[2]
             action = timer.action
             timer.action = None
             self.now = due_at
             if action is not None:
                 action()
-        self.now = max(self.now, to)
+        self.now = max(self.now, end_time)
 
 
 class SimOperation:

@@ -203,9 +203,9 @@ class Fabric:
         return container
 
     @staticmethod
-    def _list_common_networks(asker: SimContainer, other: SimContainer) -> list[str]:
+    def _list_common_networks(asker: SimContainer, other_container: SimContainer) -> list[str]:
         own_networks = {n for n, e in asker.endpoints.items() if e.address}
-        return [n for n, e in other.endpoints.items() if e.address and n in own_networks]
+        return [n for n, e in other_container.endpoints.items() if e.address and n in own_networks]
 
     def _find_by_name(self, name: str) -> SimContainer | None:
         for container in self.engine.containers.values():

@@ -68,8 +68,8 @@ class Netns:
         """
         if self._by_peer is None:
             self._by_peer = {}
-            for placed in enumerate(self._rules):
-                self._by_peer.setdefault(placed[1].peer, []).append(placed)
+            for numbered_rule in enumerate(self._rules):
+                self._by_peer.setdefault(numbered_rule[1].peer, []).append(numbered_rule)
         placed_rules = [*self._by_peer.get(None, ()), *self._by_peer.get(peer, ())]
         return [rule for _, rule in sorted(placed_rules, key=itemgetter(0)) if rule.is_match(peer, port)]
 

@@ -187,8 +187,8 @@ class PdConfig:
             if name is None:
                 if not isinstance(value, dict):
                     raise ConfigError(f"cannot update config prefix {key}")
-                for inner, inner_value in value.items():
-                    self._assign_value(draft, part, inner, inner_value)
+                for inner_key, inner_value in value.items():
+                    self._assign_value(draft, part, inner_key, inner_value)
             else:
                 self._assign_value(draft, part, name, value)
         self.parts = draft
@@ -206,7 +206,7 @@ class PdConfig:
 
     def list_temporary_values(self, now: float) -> dict[str, Any]:
         """Return the values that apply for a while, which PD keeps in its etcd."""
-        return {key: value for key, (value, until) in self._temporary_values.items() if until > now}
+        return {key: value for key, (value, expires_at) in self._temporary_values.items() if expires_at > now}
 
     def _locate_key(self, key: str) -> tuple[str, str | None]:
         head, _, rest = key.partition(".")
@@ -229,22 +229,22 @@ class PdConfig:
         section[name] = _convert_value(old, value, name)
 
 
-def _convert_value(old: Any, value: Any, name: str) -> Any:
+def _convert_value(old_value: Any, value: Any, name: str) -> Any:
     """Convert a value to the form in which PD stores it: switches as strings, durations as Go writes them."""
-    if isinstance(old, str) and old in ("true", "false"):
+    if isinstance(old_value, str) and old_value in ("true", "false"):
         if isinstance(value, bool):
             return "true" if value else "false"
         if str(value) in ("true", "false"):
             return str(value)
         raise ConfigError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
-    if isinstance(old, str) and _DURATION_PART.match(old) and isinstance(value, str):
+    if isinstance(old_value, str) and _DURATION_PART.match(old_value) and isinstance(value, str):
         return format_go_duration(parse_go_duration(value))
-    if isinstance(old, (int, float)):
+    if isinstance(old_value, (int, float)):
         if isinstance(value, bool) or not isinstance(value, (int, float)):
             raise ConfigError(
                 f"json: cannot unmarshal {type(value).__name__} into Go struct field .{name} of type uint64"
             )
         return value
-    if isinstance(old, dict) and not isinstance(value, dict):
+    if isinstance(old_value, dict) and not isinstance(value, dict):
         raise ConfigError(f"json: cannot unmarshal {type(value).__name__} into Go struct field .{name}")
     return value

@@ -56,7 +56,9 @@ class Elections:
 
     def has_quorum(self, member: PdMember) -> bool:
         """Return whether the member reaches a majority, itself included."""
-        return sum(self.is_linked(member, other) for other in self.members.values()) * 2 > len(self.members)
+        return sum(self.is_linked(member, other_member) for other_member in self.members.values()) * 2 > len(
+            self.members
+        )
 
     def list_candidates(self) -> list[PdMember]:
         """List the members that could lead etcd now."""
@@ -165,22 +167,24 @@ class Elections:
             self._set_etcd_leader(member)
             self.leader = member.name
             self.lost_at = None
-            for other in self.members.values():
-                if self.is_linked(member, other):
-                    self._update_view(other)
+            for other_member in self.members.values():
+                if self.is_linked(member, other_member):
+                    self._update_view(other_member)
             for hook in self.on_leader:
                 hook(member)
         member.write_log("INFO", 'server.go:1728] ["PD leader is ready to serve"] [leader-name=' + member.name)
 
     # -- orderly change ----------------------------------------------------------------------------------------------
 
-    def transfer_leadership(self, to: str | None = None, wait: tuple[float, float] = RESIGN_S) -> bool:
-        """Transfer the leadership to the member `to`, or to one that etcd chooses.
+    def transfer_leadership(self, target_name: str | None = None, wait: tuple[float, float] = RESIGN_S) -> bool:
+        """Transfer the leadership to the member `target_name`, or to one that etcd chooses.
 
         Return False if no member can take it.
         """
         old = self.leader
-        candidates = [m for m in self.list_candidates() if m.name != old and (to is None or m.name == to)]
+        candidates = [
+            m for m in self.list_candidates() if m.name != old and (target_name is None or m.name == target_name)
+        ]
         if not candidates:
             return False
         successor = self.kernel.chance("pd").choice(candidates)

@@ -56,10 +56,10 @@ class ReplicaRepair:
                 bad.append(meta)
         return bad
 
-    def _repair_regions(self, bad: list[StoreMeta]) -> None:
+    def _repair_regions(self, lost_stores: list[StoreMeta]) -> None:
         now = self.kernel.now
         limit = int(self.config.get_number("replica-schedule-limit", now))
-        for meta in bad:
+        for meta in lost_stores:
             for region in self.raft.regions.values():
                 if limit <= len(self.schedule.operators) or self.schedule.is_paused("rule"):
                     break
@@ -68,18 +68,18 @@ class ReplicaRepair:
         if self._list_lost_stores():
             self.kernel.call_later(REPAIR_PERIOD_S, lambda: self._repair_regions(self._list_lost_stores()))
 
-    def _replace_peer(self, region: Region, bad: StoreMeta) -> None:
+    def _replace_peer(self, region: Region, lost_store: StoreMeta) -> None:
         target = self._choose_store(region)
         if target is None:
             self.unplaced_count += 1
             return
-        if region.leader == bad.id:
-            candidates = [s for s in region.peers if s != bad.id and self.raft.is_linked(region.leader, s)]
+        if region.leader == lost_store.id:
+            candidates = [s for s in region.peers if s != lost_store.id and self.raft.is_linked(region.leader, s)]
             if candidates:
                 self.schedule.transfer_leader(region, candidates[0], "replace-offline-leader-replica")
             return
-        reason = "offline" if bad.state is StoreState.OFFLINE else "down"
-        self.move_peer(region, bad, target, f"replace-rule-{reason}-peer", "replica,region")
+        reason = "offline" if lost_store.state is StoreState.OFFLINE else "down"
+        self.move_peer(region, lost_store, target, f"replace-rule-{reason}-peer", "replica,region")
 
     def move_peer(self, region: Region, source: StoreMeta, target: StoreMeta, desc: str, kind: str) -> None:
         """Start an operator that moves a follower from one store to another."""
@@ -116,13 +116,13 @@ class ReplicaRepair:
                 candidates.append(meta)
         return min(candidates, key=lambda m: (self.stores.region_counts[m.id], m.id), default=None)
 
-    def _swap_peer(self, region: Region, old: int, new: int) -> None:
+    def _swap_peer(self, region: Region, old_store_id: int, new_store_id: int) -> None:
         with self.kernel.change():
             self.peer_ids += 1
-            del region.peers[old]
-            region.peers[new] = self.peer_ids
+            del region.peers[old_store_id]
+            region.peers[new_store_id] = self.peer_ids
             region.conf_ver += 4  # joint consensus: learner in, joint in, joint out, old out
-            region.pending.discard(old)
-            self.stores.region_counts[old] -= 1
-            self.stores.region_counts[new] += 1
+            region.pending.discard(old_store_id)
+            self.stores.region_counts[old_store_id] -= 1
+            self.stores.region_counts[new_store_id] += 1
             self.stores.receive_region_report(region)

@@ -264,17 +264,17 @@ class Scheduling:
 
     # -- operators -------------------------------------------------------------------------------------------------
 
-    def transfer_leader(self, region: Region, to: int, desc: str) -> PdOperator:
+    def transfer_leader(self, region: Region, target_id: int, desc: str) -> PdOperator:
         """Start an operator that moves the region's leader."""
         source = region.reported
         op = self.open_operator(
             region,
             desc,
             "leader" if desc != "admin-transfer-leader" else "leader,admin",
-            f"transfer leader: store {source} to {to}",
-            f"transfer leader from store {source} to store {to}",
+            f"transfer leader: store {source} to {target_id}",
+            f"transfer leader from store {source} to store {target_id}",
         )
-        self.raft.transfer_leader(region, to, lambda ok: self.close_operator(op, ok))
+        self.raft.transfer_leader(region, target_id, lambda ok: self.close_operator(op, ok))
         return op
 
     def open_operator(self, region: Region, desc: str, kind: str, brief: str, step: str) -> PdOperator:

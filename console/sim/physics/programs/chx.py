@@ -109,13 +109,13 @@ def _do_nothing() -> None:
 class _Flap:
     """Disconnects and reconnects in turn until stopped."""
 
-    def __init__(self, machine: Machine, netns: Netns, id_: str, on: float, off: float) -> None:
+    def __init__(self, machine: Machine, netns: Netns, id_: str, on_s: float, off_s: float) -> None:
         self.machine = machine
         self.netns = netns
         self.id = id_
         self.rules = [Rule(side, "drop", comment=build_mark(id_)) for side in DIRECTIONS_BY_WORD["both"]]
-        self.on = max(0.1, on)
-        self.off = max(0.1, off)
+        self.on = max(0.1, on_s)
+        self.off = max(0.1, off_s)
         self._is_stopped = False
         self._toggle_cut(cut=True)
 

@@ -193,20 +193,22 @@ class Raft:
         for hook in self.on_leader:
             hook(region, old)
 
-    def transfer_leader(self, region: Region, to: int, on_result: Callable[[bool], None] = lambda _: None) -> None:
-        """Ask the leader to transfer its leadership to `to`; `on_result` receives whether it did."""
+    def transfer_leader(
+        self, region: Region, target_id: int, on_result: Callable[[bool], None] = lambda _: None
+    ) -> None:
+        """Ask the leader to transfer its leadership to `target_id`; `on_result` receives whether it did."""
 
         def try_transfer() -> None:
             ok = (
                 region.id in self.regions
                 and bool(region.leader)
                 and self.can_commit(region, region.leader)
-                and self.is_linked(region.leader, to)
-                and self.can_commit(region, to)
-                and to not in region.pending
+                and self.is_linked(region.leader, target_id)
+                and self.can_commit(region, target_id)
+                and target_id not in region.pending
             )
-            if ok and region.leader != to:
-                self._install_leader(region, to)
+            if ok and region.leader != target_id:
+                self._install_leader(region, target_id)
             on_result(ok)
 
         self.kernel.call_later(self._draw_delay(TRANSFER_S), try_transfer)

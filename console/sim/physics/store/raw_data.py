@@ -174,14 +174,14 @@ class RawData:
                 uncopied_keys.popleft()
         self._set_value(key, value)
 
-    def set_back(self, region: Region, earlier: Mapping[bytes, bytes]) -> None:
-        """Let a region forget all that it has committed since `committed` was as in `earlier`."""
-        for key in [key for key in {*self.committed, *earlier} if region.holds(key)]:
-            self._set_value(key, earlier.get(key))
+    def set_back(self, region: Region, earlier_values: Mapping[bytes, bytes]) -> None:
+        """Let a region forget all that it has committed since `committed` was as in `earlier_values`."""
+        for key in [key for key in {*self.committed, *earlier_values} if region.holds(key)]:
+            self._set_value(key, earlier_values.get(key))
 
     def _set_value(self, key: bytes, value: bytes | None) -> None:
-        for lost in self._lost_keys.values():
-            lost.pop(key, None)
+        for lost_keys in self._lost_keys.values():
+            lost_keys.pop(key, None)
         if value is None:
             self.committed.pop(key, None)
         else:
@@ -223,26 +223,26 @@ class RawData:
         is_deposed = self.bug is PlantedBug.DEPOSED_READ and self._deposed_leaders.get(region.id) == store
         return is_deposed and not self._catch_up(region, store)
 
-    def _handle_new_leader(self, region: Region, old: int) -> None:
+    def _handle_new_leader(self, region: Region, old_leader: int) -> None:
         uncopied_keys = self._unreplicated_writes.pop(region.id, ())
-        if self.bug is None or not old or self.raft.is_linked(old, region.leader):
+        if self.bug is None or not old_leader or self.raft.is_linked(old_leader, region.leader):
             return
-        self._deposed_leaders[region.id] = old
-        for at, key, value in reversed(uncopied_keys):
-            if at >= region.lost_at - LATE_COPY_S:
+        self._deposed_leaders[region.id] = old_leader
+        for written_at, key, value in reversed(uncopied_keys):
+            if written_at >= region.lost_at - LATE_COPY_S:
                 self._set_value(key, value)
 
 
 def _select_range(
-    committed: Mapping[bytes, bytes],
+    committed_values: Mapping[bytes, bytes],
     region: Region,
     request: RawRequest,
-    outdated: Mapping[bytes, bytes | None] | None = None,
+    outdated_values: Mapping[bytes, bytes | None] | None = None,
 ) -> dict[bytes, bytes]:
-    """Return the pairs that a read asks for, in key order. The values of `outdated` hide the committed ones."""
+    """Return the pairs that a read asks for, in key order. `outdated_values` hide the committed ones."""
     start = request.start
     end = request.end
-    outdated = outdated or {}
-    known_keys = [start] if end == start + b"\0" else {*committed, *outdated}
+    outdated_values = outdated_values or {}
+    known_keys = [start] if end == start + b"\0" else {*committed_values, *outdated_values}
     keys = sorted(key for key in known_keys if start <= key and (not end or key < end) and region.holds(key))
-    return {key: value for key in keys if (value := outdated.get(key, committed.get(key))) is not None}
+    return {key: value for key in keys if (value := outdated_values.get(key, committed_values.get(key))) is not None}

@@ -40,12 +40,12 @@ def find_split_keys(records: int, regions: int) -> list[bytes]:
     return cuts
 
 
-def _shorten_split_key(left: str, right: str) -> str:
-    """Return the shortest prefix of `right` that is greater than `left`."""
-    for length in range(1, len(right) + 1):
-        if right[:length] > left:
-            return right[:length]
-    return right
+def _shorten_split_key(left_key: str, right_key: str) -> str:
+    """Return the shortest prefix of `right_key` that is greater than `left_key`."""
+    for length in range(1, len(right_key) + 1):
+        if right_key[:length] > left_key:
+            return right_key[:length]
+    return right_key
 
 
 class Region:

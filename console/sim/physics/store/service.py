@@ -153,6 +153,6 @@ class ServiceModel:
             _add_stall(service.stalls, (share, wait))
 
 
-def _add_stall(stalls: list[Stall], one: Stall) -> None:
-    if one[0] > 0:
-        stalls.append(one)
+def _add_stall(stalls: list[Stall], new_stall: Stall) -> None:
+    if new_stall[0] > 0:
+        stalls.append(new_stall)

@@ -40,14 +40,16 @@ class Snapshots:
         if limit >= DEFAULT_LIMIT and not self._absences:
             return
         for node in stores:
-            is_present = any(self._raft.is_linked(node.id, other.id) for other in stores if other is not node)
+            is_present = any(
+                self._raft.is_linked(node.id, other_store.id) for other_store in stores if other_store is not node
+            )
             if not is_present and limit < DEFAULT_LIMIT:
                 self._absences.setdefault(node.id, _Absence(limit, self._count_writes(node)))
             elif is_present and node.id in self._absences:
                 self._send_snapshots(node, self._absences.pop(node.id))
 
-    def _count_writes(self, absent: StoreNode) -> float:
-        return sum(node.counters.put.total for node in self._raft.stores.values() if node is not absent)
+    def _count_writes(self, absent_store: StoreNode) -> float:
+        return sum(node.counters.put.total for node in self._raft.stores.values() if node is not absent_store)
 
     def _send_snapshots(self, node: StoreNode, absence: _Absence) -> None:
         writes = self._count_writes(node) - absence.writes

@@ -212,28 +212,28 @@ class StoreNode:
         self._next_heartbeat = when = self.kernel.now + wait
         self.kernel.timeline.call_at(when, lambda: self._send_heartbeat(generation, when))
 
-    def _send_heartbeat(self, generation: int, due: float) -> None:
-        if generation != self._generation or due != self._next_heartbeat or not self.container.running:
+    def _send_heartbeat(self, generation: int, due_time: float) -> None:
+        if generation != self._generation or due_time != self._next_heartbeat or not self.container.running:
             return
         if self._report_to_pd():
             self._schedule_heartbeat(
                 generation, HEARTBEAT_PERIOD_S + self.kernel.strain.draw_wait(self.kernel.now) * HEARTBEAT_THREADS
             )
-        elif self.kernel.now - due < HEARTBEAT_RETRY_LIMIT_S:
-            self._retry_heartbeat(generation, due)
+        elif self.kernel.now - due_time < HEARTBEAT_RETRY_LIMIT_S:
+            self._retry_heartbeat(generation, due_time)
         else:
-            self._schedule_heartbeat(generation, HEARTBEAT_PERIOD_S - (self.kernel.now - due))
+            self._schedule_heartbeat(generation, HEARTBEAT_PERIOD_S - (self.kernel.now - due_time))
 
-    def _retry_heartbeat(self, generation: int, due: float) -> None:
+    def _retry_heartbeat(self, generation: int, due_time: float) -> None:
         def try_again() -> None:
-            if generation != self._generation or due != self._next_heartbeat or not self.container.running:
+            if generation != self._generation or due_time != self._next_heartbeat or not self.container.running:
                 return
             if self._report_to_pd():
-                self._schedule_heartbeat(generation, max(0.1, due + HEARTBEAT_PERIOD_S - self.kernel.now))
-            elif self.kernel.now - due < HEARTBEAT_RETRY_LIMIT_S:
-                self._retry_heartbeat(generation, due)
+                self._schedule_heartbeat(generation, max(0.1, due_time + HEARTBEAT_PERIOD_S - self.kernel.now))
+            elif self.kernel.now - due_time < HEARTBEAT_RETRY_LIMIT_S:
+                self._retry_heartbeat(generation, due_time)
             else:
-                self._schedule_heartbeat(generation, max(0.1, due + HEARTBEAT_PERIOD_S - self.kernel.now))
+                self._schedule_heartbeat(generation, max(0.1, due_time + HEARTBEAT_PERIOD_S - self.kernel.now))
 
         self.kernel.call_later(HEARTBEAT_RETRY_S, try_again)
 

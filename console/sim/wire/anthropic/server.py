@@ -160,8 +160,8 @@ class ModelEndpoint:
     async def _generate_text(self, text: str, index: int) -> AsyncIterator[Event]:
         """Generate the start of the block with this index, and its deltas."""
         yield {"type": "content_block_start", "index": index, "content_block": {"type": "text", "text": ""}}
-        for at in range(0, len(text), DELTA_CHARACTERS):
-            delta = {"type": "text_delta", "text": text[at : at + DELTA_CHARACTERS]}
+        for offset in range(0, len(text), DELTA_CHARACTERS):
+            delta = {"type": "text_delta", "text": text[offset : offset + DELTA_CHARACTERS]}
             yield {"type": "content_block_delta", "index": index, "delta": delta}
             await asyncio.sleep(self._pace_s)
 

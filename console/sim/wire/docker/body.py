@@ -105,7 +105,9 @@ def read_object(body: dict[str, Any], field: str, struct: str) -> dict[str, Any]
 
 def read_limits(body: dict[str, Any], struct: str) -> dict[str, int | str]:
     """Read the resource fields of an update or a HostConfig, as fields of `ContainerLimits`."""
-    changes: dict[str, int | str] = {ours: read_integer(body, theirs, struct) for theirs, ours in LIMIT_FIELDS.items()}
+    changes: dict[str, int | str] = {
+        own_field: read_integer(body, engine_field, struct) for engine_field, own_field in LIMIT_FIELDS.items()
+    }
     changes["cpuset_cpus"] = read_text(body, "CpusetCpus", struct)
     policy = read_object(body, "RestartPolicy", struct)
     if policy:

@@ -78,11 +78,11 @@ def _choose_name(world: World, name: str) -> str:
         return f"quiet_{world.engine.new_id()[:8]}"
     if not NAME_PATTERN.fullmatch(name):
         raise EngineRefusalError(400, f"Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")
-    for other in world.engine.containers.values():
-        if other.name == name:
+    for other_container in world.engine.containers.values():
+        if other_container.name == name:
             raise EngineRefusalError(
                 409,
-                f'Conflict. The container name "/{name}" is already in use by container "{other.id}". '
+                f'Conflict. The container name "/{name}" is already in use by container "{other_container.id}". '
                 "You have to remove (or rename) that container to be able to reuse that name.",
             )
     return name

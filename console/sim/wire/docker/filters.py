@@ -32,27 +32,27 @@ def parse_filters(text: str) -> Filters:
     if not isinstance(value, dict):
         raise EngineRefusalError(400, "invalid filter")
     filters: Filters = {}
-    for key, wanted in value.items():
-        if isinstance(wanted, dict):
-            filters[str(key)] = [str(k) for k, on in wanted.items() if on]
-        elif isinstance(wanted, list):
-            filters[str(key)] = [str(k) for k in wanted]
+    for key, filter_values in value.items():
+        if isinstance(filter_values, dict):
+            filters[str(key)] = [str(k) for k, is_enabled in filter_values.items() if is_enabled]
+        elif isinstance(filter_values, list):
+            filters[str(key)] = [str(k) for k in filter_values]
         else:
             raise EngineRefusalError(400, "invalid filter")
     return filters
 
 
-def has_labels(labels: Mapping[str, str], wanted: Iterable[str]) -> bool:
+def has_labels(labels: Mapping[str, str], filter_values: Iterable[str]) -> bool:
     """Return whether the labels have every requested `key` or `key=value`."""
-    for text in wanted:
+    for text in filter_values:
         key, _, value = text.partition("=")
         if key not in labels or ("=" in text and labels[key] != value):
             return False
     return True
 
 
-def _has_name(name: str, wanted: list[str]) -> bool:
-    return not wanted or any(_is_found(w, name) or _is_found(w, f"/{name}") for w in wanted)
+def _has_name(name: str, filter_values: list[str]) -> bool:
+    return not filter_values or any(_is_found(w, name) or _is_found(w, f"/{name}") for w in filter_values)
 
 
 def _is_found(pattern: str, text: str) -> bool:

@@ -45,23 +45,23 @@ def format_nine_digits(at_ns: int) -> str:
     return f"{head}.{rest:0<9}Z"
 
 
-def parse_log_query(asked: WireRequest) -> LogQuery:
+def parse_log_query(request: WireRequest) -> LogQuery:
     """Parse the query. Raises EngineRefusalError 400 if no stream is chosen."""
 
     def is_on(name: str) -> bool:
-        return asked.get_parameter(name).lower() not in ("", "0", "no", "false", "none")
+        return request.get_parameter(name).lower() not in ("", "0", "no", "false", "none")
 
     if not is_on("stdout") and not is_on("stderr"):
         raise EngineRefusalError(400, "Bad parameters: you must choose at least one stream")
-    tail = asked.get_parameter("tail", "all")
+    tail = request.get_parameter("tail", "all")
     return LogQuery(
         stdout=is_on("stdout"),
         stderr=is_on("stderr"),
         follow=is_on("follow"),
         timestamps=is_on("timestamps"),
         tail=int(tail) if tail.isdecimal() else None,
-        since=parse_timestamp_ns(asked.get_parameter("since")) or None,
-        until=parse_timestamp_ns(asked.get_parameter("until")) or None,
+        since=parse_timestamp_ns(request.get_parameter("since")) or None,
+        until=parse_timestamp_ns(request.get_parameter("until")) or None,
     )
 
 

@@ -34,8 +34,8 @@ _BLKIO_KEYS = (
 )
 
 
-def build_stats(world: World, c: SimContainer, before: Json | None) -> Json:
-    """Build one sample; `before` is the previous one. The samples of a container that does not run are empty."""
+def build_stats(world: World, c: SimContainer, previous_stats: Json | None) -> Json:
+    """Build the sample after `previous_stats`. The samples of a container that does not run are empty."""
     tail = {"name": f"/{c.name}", "id": c.id}
     if not c.alive:
         return {
@@ -54,13 +54,13 @@ def build_stats(world: World, c: SimContainer, before: Json | None) -> Json:
     now = world.now
     view: Json = {
         "read": format_rfc3339(world.kernel.get_wall_time()),
-        "preread": before["read"] if before else ZERO_TIME,
+        "preread": previous_stats["read"] if previous_stats else ZERO_TIME,
         "pids_stats": {"current": usage.profile.pids},
         "blkio_stats": _build_blkio(int(usage.meters["write"].get_value(now))),
         "num_procs": 0,
         "storage_stats": {},
         "cpu_stats": _build_cpu(world, c),
-        "precpu_stats": before["cpu_stats"] if before else _build_empty_cpu(),
+        "precpu_stats": previous_stats["cpu_stats"] if previous_stats else _build_empty_cpu(),
         "memory_stats": _build_memory(world, c),
         **tail,
     }
@@ -132,9 +132,15 @@ def _build_network(world: World, c: SimContainer) -> Json:
     }
 
 
-def _build_blkio(written: int) -> Json:
+def _build_blkio(written_bytes: int) -> Json:
     rows = [
         {"major": 254, "minor": 0, "op": op, "value": value}
-        for op, value in (("Read", 0), ("Write", written), ("Sync", written), ("Async", 0), ("Total", written))
+        for op, value in (
+            ("Read", 0),
+            ("Write", written_bytes),
+            ("Sync", written_bytes),
+            ("Async", 0),
+            ("Total", written_bytes),
+        )
     ]
     return {**{k: [] for k in _BLKIO_KEYS}, "io_service_bytes_recursive": rows}

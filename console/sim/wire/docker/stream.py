@@ -68,8 +68,8 @@ class _UpgradedProtocol(asyncio.Protocol):
     It ignores received data, and continues after the client's half is closed.
     """
 
-    def __init__(self, before: asyncio.BaseProtocol) -> None:
-        self._previous_protocol = before
+    def __init__(self, previous_protocol: asyncio.BaseProtocol) -> None:
+        self._previous_protocol = previous_protocol
 
     def eof_received(self) -> bool:
         """Continue: clients without input close their sending half at once."""
@@ -113,11 +113,11 @@ class RawStream:
         self._transport.close()
 
 
-async def wait_until_ended(ended: asyncio.Event, raw: RawStream) -> None:
+async def wait_until_ended(end_event: asyncio.Event, raw_stream: RawStream) -> None:
     """Wait until the event is set or the client has disconnected."""
-    while not ended.is_set() and not raw.closed:
+    while not end_event.is_set() and not raw_stream.closed:
         try:
             async with asyncio.timeout(0.25):
-                await ended.wait()
+                await end_event.wait()
         except TimeoutError:
             continue

@@ -61,7 +61,10 @@ def format_command(c: SimContainer) -> str:
 def build_host_config(c: SimContainer) -> dict[str, Any]:
     """Build the object as a real 20.10.24 engine shows it."""
     limits = c.limits
-    bindings = {f"{inner}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(outer)}] for inner, outer in c.ports.items()}
+    bindings = {
+        f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
+        for container_port, host_port in c.ports.items()
+    }
     return {
         "Binds": list(c.binds) or None,
         "ContainerIDFile": "",
@@ -178,7 +181,10 @@ def _list_published_ports(c: SimContainer) -> Json:
     """Build `NetworkSettings.Ports`: empty while the container does not run or is on no network."""
     if not c.alive or not c.address:
         return {}
-    return {f"{inner}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(outer)}] for inner, outer in c.ports.items()}
+    return {
+        f"{container_port}/tcp": [{"HostIp": "127.0.0.1", "HostPort": str(host_port)}]
+        for container_port, host_port in c.ports.items()
+    }
 
 
 def _list_mounts(c: SimContainer) -> list[Json]:
@@ -296,8 +302,8 @@ def build_list_entry(world: World, c: SimContainer) -> Json:
     """Build one element of `GET /containers/json`."""
     is_up = c.alive and bool(c.address)
     ports = [
-        {"IP": "127.0.0.1", "PrivatePort": inner, "PublicPort": outer, "Type": "tcp"}
-        for inner, outer in c.ports.items()
+        {"IP": "127.0.0.1", "PrivatePort": container_port, "PublicPort": host_port, "Type": "tcp"}
+        for container_port, host_port in c.ports.items()
     ]
     return {
         "Id": c.id,

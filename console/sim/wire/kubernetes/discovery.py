@@ -73,14 +73,16 @@ def _describe_group(group: str, group_version: str) -> dict[str, Any]:
     return {"name": group, "versions": [version], "preferredVersion": version}
 
 
-def _describe_resource(name: str, kind: str, verbs: tuple[str, ...], short: tuple[str, ...] = ()) -> dict[str, Any]:
+def _describe_resource(
+    name: str, kind: str, verbs: tuple[str, ...], short_names: tuple[str, ...] = ()
+) -> dict[str, Any]:
     return {
         "name": name,
         "singularName": kind.lower(),
         "namespaced": True,
         "kind": kind,
         "verbs": list(verbs),
-        "shortNames": list(short),
+        "shortNames": list(short_names),
     }
 
 

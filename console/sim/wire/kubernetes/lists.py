@@ -26,23 +26,25 @@ class KubeLists:
         self._watches: set[Pipe] = set()
 
     async def answer_list(
-        self, resource: str, kind: str, request: web.BaseRequest, asked: WireRequest
+        self, resource: str, kind: str, request: web.BaseRequest, wire_request: WireRequest
     ) -> web.StreamResponse:
-        if asked.get_parameter("watch") in ("true", "1"):
-            return await self._send_changes(resource, request, asked)
-        items = [o for o in self._state.objects.get(resource, {}).values() if _is_selected(o, asked)]
+        if wire_request.get_parameter("watch") in ("true", "1"):
+            return await self._send_changes(resource, request, wire_request)
+        items = [o for o in self._state.objects.get(resource, {}).values() if _is_selected(o, wire_request)]
         version = str(self._state.version)
-        if resource == "pods" and TABLE_TYPE in asked.headers.get("accept", ""):
+        if resource == "pods" and TABLE_TYPE in wire_request.headers.get("accept", ""):
             return answer_value(build_table(items, version))
         group = "v1" if resource == "pods" else CHAOS_VERSION
         return answer_value(
             {"kind": kind, "apiVersion": group, "metadata": {"resourceVersion": version}, "items": items}
         )
 
-    async def _send_changes(self, resource: str, request: web.BaseRequest, asked: WireRequest) -> web.StreamResponse:
+    async def _send_changes(
+        self, resource: str, request: web.BaseRequest, wire_request: WireRequest
+    ) -> web.StreamResponse:
         """Send the changes since a version, then new ones until the time is over."""
         pipe = Pipe()
-        since = int(asked.get_parameter("resourceVersion") or "0")
+        since = int(wire_request.get_parameter("resourceVersion") or "0")
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         await response.prepare(request)
         if since and self._state.changes and since < self._state.changes[0].version - 1:
@@ -51,8 +53,8 @@ class KubeLists:
             return response
 
         def queue_change(change: Change) -> None:
-            if change.resource == resource and change.version > since and _is_selected(change.object, asked):
-                pipe.put(_format_line(change.kind, _build_value(change, asked)))
+            if change.resource == resource and change.version > since and _is_selected(change.object, wire_request):
+                pipe.put(_format_line(change.kind, _build_value(change, wire_request)))
 
         if since:
             for change in list(self._state.changes):
@@ -62,7 +64,7 @@ class KubeLists:
                 queue_change(Change(self._state.version + 1, "ADDED", resource, value))
         self._state.listeners.append(queue_change)
         self._watches.add(pipe)
-        seconds = asked.get_parameter("timeoutSeconds")
+        seconds = wire_request.get_parameter("timeoutSeconds")
         ending = asyncio.get_running_loop().call_later(float(seconds) if seconds.isdecimal() else 1800.0, pipe.end)
         try:
             await write_pipe(pipe, response)
@@ -78,21 +80,21 @@ class KubeLists:
             pipe.end()
 
 
-def _build_value(change: Change, asked: WireRequest) -> dict[str, Any]:
+def _build_value(change: Change, request: WireRequest) -> dict[str, Any]:
     """Return the changed object, or the table that `kubectl get -w` asks for."""
-    is_table = change.resource == "pods" and TABLE_TYPE in asked.headers.get("accept", "")
+    is_table = change.resource == "pods" and TABLE_TYPE in request.headers.get("accept", "")
     return build_table([change.object], str(change.version)) if is_table else change.object
 
 
-def _is_selected(value: dict[str, Any], asked: WireRequest) -> bool:
+def _is_selected(value: dict[str, Any], request: WireRequest) -> bool:
     """Return whether an object fits the label and field selectors of a request."""
     labels = value["metadata"].get("labels") or {}
     metadata = value["metadata"]
-    for term in filter(None, asked.get_parameter("labelSelector").split(",")):
+    for term in filter(None, request.get_parameter("labelSelector").split(",")):
         name, equals, wanted = term.replace("==", "=").partition("=")
         if name not in labels or (equals and labels[name] != wanted):
             return False
-    for term in filter(None, asked.get_parameter("fieldSelector").split(",")):
+    for term in filter(None, request.get_parameter("fieldSelector").split(",")):
         name, _, wanted = term.partition("=")
         if name == "metadata.name" and metadata["name"] != wanted:
             return False

@@ -41,12 +41,12 @@ ERROR_CHANNEL = b"\1"
 PIECE_SIZE = 64 * 1024
 
 
-async def pass_request(asked: WireRequest, url: str) -> web.StreamResponse:
+async def pass_request(wire_request: WireRequest, url: str) -> web.StreamResponse:
     """Answer as the pod does. Raises aiohttp.ClientError, OSError and TimeoutError for a pod that does not answer."""
-    passed = {name: value for name, value in asked.headers.items() if name.lower().startswith("pd-")}
+    passed = {name: value for name, value in wire_request.headers.items() if name.lower().startswith("pd-")}
     async with (
         aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=PROXY_TIMEOUT_S)) as session,
-        session.request(asked.method, url, data=asked.body or None, headers=passed) as answer,
+        session.request(wire_request.method, url, data=wire_request.body or None, headers=passed) as answer,
     ):
         headers = {"Content-Type": answer.content_type, "Date": answer.headers.get("Date", "")}
         return web.Response(status=answer.status, body=await answer.read(), headers=headers)
@@ -166,11 +166,11 @@ class KubeServer:
     async def _answer_version(self, *_: object) -> web.StreamResponse:
         return answer_value({"major": "1", "minor": "34", "gitVersion": "v1.34.0-simulated", "platform": "linux/amd64"})
 
-    async def _answer_discovery(self, _request: object, asked: WireRequest, *_: object) -> web.StreamResponse:
-        return answer_value(discovery.describe_api(asked.path))
+    async def _answer_discovery(self, _request: object, wire_request: WireRequest, *_: object) -> web.StreamResponse:
+        return answer_value(discovery.describe_api(wire_request.path))
 
-    async def _answer_schema(self, _request: object, asked: WireRequest, *_: object) -> web.StreamResponse:
-        return answer_value(discovery.describe_schema(asked.path))
+    async def _answer_schema(self, _request: object, wire_request: WireRequest, *_: object) -> web.StreamResponse:
+        return answer_value(discovery.describe_schema(wire_request.path))
 
     # -- what a person prepares: the label of the namespace, and the console's rights -------------------------------
 
@@ -184,14 +184,16 @@ class KubeServer:
         items = [self._build_namespace(NAMESPACE)]
         return answer_value({"kind": "NamespaceList", "apiVersion": "v1", "metadata": version, "items": items})
 
-    async def _answer_namespace(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _answer_namespace(
+        self, _request: object, _wire_request: object, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         return answer_value(self._build_namespace(parts[0]))
 
     async def _patch_namespace(
-        self, _request: object, asked: WireRequest, parts: tuple[str, ...]
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         self._build_namespace(parts[0])
-        change = (_read_body(asked).get("metadata") or {}).get("labels") or {}
+        change = (_read_body(wire_request).get("metadata") or {}).get("labels") or {}
         self.namespace_labels = _merge_labels(self.namespace_labels, change)
         return answer_value(self._build_namespace(parts[0]))
 
@@ -205,17 +207,25 @@ class KubeServer:
         version = {"resourceVersion": str(self.state.version)}
         return answer_value({"kind": "PodList", "apiVersion": "v1", "metadata": version, "items": []})
 
-    async def _read_object(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _read_object(self, _request: object, _wire_request: object, parts: tuple[str, ...]) -> web.StreamResponse:
         return answer_value(self._find(*parts))
 
-    async def _create_right(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        return answer_value(self.state.put(parts[0], _read_body(asked)), 201)
+    async def _create_right(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
+        return answer_value(self.state.put(parts[0], _read_body(wire_request)), 201)
 
-    async def _patch_right(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
-        return answer_value(self.state.put(parts[0], {**self._find(*parts), **_read_body(asked)}))
+    async def _patch_right(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
+        return answer_value(self.state.put(parts[0], {**self._find(*parts), **_read_body(wire_request)}))
 
-    async def _answer_review(self, _request: object, asked: WireRequest, _parts: object) -> web.StreamResponse:
-        review = decode_review(asked.body) if asked.body.startswith(PROTOBUF_PREFIX) else _read_body(asked)
+    async def _answer_review(self, _request: object, wire_request: WireRequest, _parts: object) -> web.StreamResponse:
+        review = (
+            decode_review(wire_request.body)
+            if wire_request.body.startswith(PROTOBUF_PREFIX)
+            else _read_body(wire_request)
+        )
         right = (review.get("spec") or {}).get("resourceAttributes") or {}
         resource = "/".join(filter(None, (right.get("resource"), right.get("subresource"))))
         is_allowed = f"{right.get('verb')} {resource}" not in self.denied
@@ -226,18 +236,24 @@ class KubeServer:
 
     # -- pods ---------------------------------------------------------------------------------------------------------
 
-    async def _list_pods(self, request: web.BaseRequest, asked: WireRequest, _parts: object) -> web.StreamResponse:
-        return await self.lists.answer_list("pods", "PodList", request, asked)
+    async def _list_pods(
+        self, request: web.BaseRequest, wire_request: WireRequest, _parts: object
+    ) -> web.StreamResponse:
+        return await self.lists.answer_list("pods", "PodList", request, wire_request)
 
-    async def _read_pod(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _read_pod(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         pod = self._find("pods", parts[0])
-        is_table = TABLE_TYPE in asked.headers.get("accept", "")
+        is_table = TABLE_TYPE in wire_request.headers.get("accept", "")
         return answer_value(build_table([pod], pod["metadata"]["resourceVersion"]) if is_table else pod)
 
-    async def _delete_pod(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _delete_pod(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         pod = self._find("pods", parts[0])
         container = self.state.find_container(parts[0])
-        options = _read_body(asked) if asked.body else {}
+        options = _read_body(wire_request) if wire_request.body else {}
         uid = (options.get("preconditions") or {}).get("uid", pod["metadata"]["uid"])
         if uid != pod["metadata"]["uid"]:
             raise KubeRefusalError(409, "Conflict", f"Precondition failed: UID in precondition: {uid}")
@@ -246,22 +262,22 @@ class KubeServer:
         return answer_value(pod)
 
     async def _read_log(
-        self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
+        self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         self._find("pods", parts[0])
         container = self.state.find_container(parts[0])
         assert container is not None
         earlier_ns, latest_ns = container.starts_ns  # the kubelet keeps one log for each process
-        if asked.get_parameter("previous") == "true":
+        if wire_request.get_parameter("previous") == "true":
             lines = [line.text for line in container.log if earlier_ns <= line.at_ns < latest_ns]
         else:
             lines = [line.text for line in container.log if latest_ns <= line.at_ns]
-        tail = asked.get_parameter("tailLines")
+        tail = wire_request.get_parameter("tailLines")
         lines = lines[-int(tail) :] if tail.isdecimal() and int(tail) else lines
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         await response.prepare(request)
         await response.write("".join(f"{line}\n" for line in lines).encode())
-        if asked.get_parameter("follow") == "true" and container.alive:
+        if wire_request.get_parameter("follow") == "true" and container.alive:
             pipe = Pipe()
 
             def queue_line(line: LogLine) -> None:
@@ -278,21 +294,21 @@ class KubeServer:
         return response
 
     async def _pass_on(
-        self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
+        self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         """Ask the pod's own port, which the simulated cluster serves on the loopback."""
         url = f"http://127.0.0.1:{self._find_port(parts[0], parts[1])}{parts[2] or '/'}?{request.query_string}"
         try:
-            return await pass_request(asked, url)
+            return await pass_request(wire_request, url)
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else "connect: connection refused"
             message = f"error trying to reach service: dial tcp {parts[0]}:{parts[1]}: {reason}"
             raise KubeRefusalError(503, "ServiceUnavailable", message) from error
 
     async def _forward_port(
-        self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
+        self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        port = asked.get_parameter("ports")
+        port = wire_request.get_parameter("ports")
         return await carry_bytes(request, int(port or 0), self._find_port(parts[0], port))
 
     def _find_port(self, pod: str, port: str) -> int:
@@ -304,17 +320,19 @@ class KubeServer:
     # -- objects of Chaos Mesh ----------------------------------------------------------------------------------------
 
     async def _list_chaos(
-        self, request: web.BaseRequest, asked: WireRequest, parts: tuple[str, ...]
+        self, request: web.BaseRequest, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
-        return await self.lists.answer_list(parts[0], f"{self._get_kind(parts[0])}List", request, asked)
+        return await self.lists.answer_list(parts[0], f"{self._get_kind(parts[0])}List", request, wire_request)
 
-    async def _read_chaos(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _read_chaos(self, _request: object, _wire_request: object, parts: tuple[str, ...]) -> web.StreamResponse:
         self._get_kind(parts[0])
         return answer_value(self._find(*parts))
 
-    async def _create_chaos(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _create_chaos(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         resource = parts[0]
-        value = _read_body(asked)
+        value = _read_body(wire_request)
         kind = self._get_kind(resource)
         name = str((value.get("metadata") or {}).get("name", ""))
         if name in self.state.objects.get(resource, {}):
@@ -331,14 +349,16 @@ class KubeServer:
         created_fields = {"namespace": NAMESPACE, "creationTimestamp": stamp, "uid": f"{resource}-{name}"}
         metadata = {**value["metadata"], **created_fields, "finalizers": [RECORDS_FINALIZER]}
         stored = {"apiVersion": CHAOS_VERSION, "kind": kind, **value, "metadata": metadata}
-        if asked.get_parameter("dryRun") != "All":
+        if wire_request.get_parameter("dryRun") != "All":
             stored = self.state.put(resource, stored)
             self.chaos.handle_created(resource, name)
         return answer_value(stored, 201)
 
-    async def _patch_chaos(self, _request: object, asked: WireRequest, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _patch_chaos(
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         value = self._find(*parts)
-        change = _read_body(asked)
+        change = _read_body(wire_request)
         if "spec" in change:
             raise KubeRefusalError(
                 403, "Forbidden", 'admission webhook "vauth.kb.io" denied the request: Cannot update chaos spec'
@@ -350,16 +370,18 @@ class KubeServer:
         return answer_value(stored)
 
     async def _patch_desired_states(
-        self, _request: object, asked: WireRequest, parts: tuple[str, ...]
+        self, _request: object, wire_request: WireRequest, parts: tuple[str, ...]
     ) -> web.StreamResponse:
         value = self._find(*parts)
-        change = _read_body(asked)
+        change = _read_body(wire_request)
         version = value["metadata"]["resourceVersion"]
         if (change.get("metadata") or {}).get("resourceVersion", version) != version:
             raise KubeRefusalError(409, "Conflict", "the object has been modified")
         return answer_value(self.state.put(parts[0], {**value, "spec": {**value["spec"], **change.get("spec", {})}}))
 
-    async def _delete_chaos(self, _request: object, _asked: object, parts: tuple[str, ...]) -> web.StreamResponse:
+    async def _delete_chaos(
+        self, _request: object, _wire_request: object, parts: tuple[str, ...]
+    ) -> web.StreamResponse:
         value = self._find(*parts)
         stamp = format_rfc3339(self.state.world.kernel.get_wall_time())
         stored = self.state.put(parts[0], {**value, "metadata": {**value["metadata"], "deletionTimestamp": stamp}})
@@ -383,21 +405,21 @@ class KubeServer:
 _VERB_BY_METHOD = {"POST": "create", "PATCH": "patch", "DELETE": "delete"}
 
 
-def _find_right(asked: WireRequest) -> str:
+def _find_right(wire_request: WireRequest) -> str:
     """Return the right that a request needs, as `list pods`; an empty text if it needs none."""
-    if asked.path == "/api/v1/nodes":
+    if wire_request.path == "/api/v1/nodes":
         return "list nodes"
-    _, found, rest = asked.path.partition("/namespaces/")
+    _, found, rest = wire_request.path.partition("/namespaces/")
     if not found:
         return ""
     _, resource, name, subresource = (*rest.split("/"), "", "", "")[:4]
-    if "watch" in asked.query:
+    if "watch" in wire_request.query:
         reading = "watch"
     elif name or not resource:
         reading = "get"
     else:
         reading = "list"
-    verb = _VERB_BY_METHOD.get(asked.method, reading)
+    verb = _VERB_BY_METHOD.get(wire_request.method, reading)
     return f"{verb} {resource or 'namespaces'}{'/' if subresource else ''}{subresource}"
 
 
@@ -422,9 +444,9 @@ def _merge_labels(labels: dict[str, str], change: dict[str, str | None]) -> dict
     return {name: value for name, value in {**labels, **change}.items() if value is not None}
 
 
-def _read_body(asked: WireRequest) -> dict[str, Any]:
+def _read_body(wire_request: WireRequest) -> dict[str, Any]:
     try:
-        value = json.loads(asked.body)
+        value = json.loads(wire_request.body)
     except ValueError as error:
         raise KubeRefusalError(400, "BadRequest", f"the object provided is unrecognized: {error}") from error
     if not isinstance(value, dict):

@@ -127,6 +127,6 @@ class KubeState:
             create_soon()
 
 
-def _is_different(known: dict[str, Any], pod: dict[str, Any]) -> bool:
-    before = {k: v for k, v in known["metadata"].items() if k != "resourceVersion"}
-    return (before, known["spec"], known["status"]) != (pod["metadata"], pod["spec"], pod["status"])
+def _is_different(known_pod: dict[str, Any], pod: dict[str, Any]) -> bool:
+    before = {k: v for k, v in known_pod["metadata"].items() if k != "resourceVersion"}
+    return (before, known_pod["spec"], known_pod["status"]) != (pod["metadata"], pod["spec"], pod["status"])

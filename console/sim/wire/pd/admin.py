@@ -16,12 +16,12 @@ NO_OPERATOR = "[PD:operator:ErrOperatorNotFound]operator not found"
 HAS_OPERATOR = "[PD:schedule:ErrAddOperator]failed to add operator, maybe already have one"
 
 
-def parse_body(asked: WireRequest) -> dict[str, Any] | WireResponse:
+def parse_body(request: WireRequest) -> dict[str, Any] | WireResponse:
     """Return the JSON object of the body, or PD's refusal of it."""
     try:
-        value = json.loads(asked.body or b"")
+        value = json.loads(request.body or b"")
     except ValueError:
-        text = asked.body.decode(errors="replace").strip()
+        text = request.body.decode(errors="replace").strip()
         if not text:
             return build_pretty_response("EOF", 400)
         return build_pretty_response(f"invalid character '{text[0]}' looking for beginning of value", 400)
@@ -41,12 +41,12 @@ def parse_body(asked: WireRequest) -> dict[str, Any] | WireResponse:
 # -- configuration ---------------------------------------------------------------------------------------------------
 
 
-def set_config(world: World, asked: WireRequest) -> WireResponse:
+def set_config(world: World, request: WireRequest) -> WireResponse:
     """`POST /config`, with `ttlSecond` for temporary values."""
-    changes = parse_body(asked)
+    changes = parse_body(request)
     if isinstance(changes, WireResponse):
         return changes
-    ttl = asked.get_parameter("ttlSecond")
+    ttl = request.get_parameter("ttlSecond")
     try:
         if ttl:
             if not ttl.lstrip("-").isdecimal():
@@ -64,9 +64,9 @@ def set_config(world: World, asked: WireRequest) -> WireResponse:
 # -- schedulers and checkers -----------------------------------------------------------------------------------------
 
 
-def add_scheduler(world: World, asked: WireRequest) -> WireResponse:
+def add_scheduler(world: World, request: WireRequest) -> WireResponse:
     """`POST /schedulers`."""
-    body = parse_body(asked)
+    body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
     name = body.get("name")
@@ -106,9 +106,9 @@ def remove_scheduler(world: World, name: str) -> WireResponse:
     return build_pretty_response(None)
 
 
-def set_slow_store_config(world: World, asked: WireRequest) -> WireResponse:
+def set_slow_store_config(world: World, request: WireRequest) -> WireResponse:
     """`POST /scheduler-config/evict-slow-store-scheduler/config`."""
-    changes = parse_body(asked)
+    changes = parse_body(request)
     settings = world.pd.schedule.slow_hold.settings
     if isinstance(changes, WireResponse):
         return changes
@@ -122,9 +122,9 @@ def set_slow_store_config(world: World, asked: WireRequest) -> WireResponse:
     return build_pretty_response("Config updated.")
 
 
-def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireResponse:
+def pause_scheduler(world: World, name: str, request: WireRequest) -> WireResponse:
     """`POST /schedulers/<name>` and `POST /checker/<name>`: pause for a while, 0 resumes."""
-    body = parse_body(asked)
+    body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
     seconds = body.get("delay")
@@ -143,9 +143,9 @@ def pause_scheduler(world: World, name: str, asked: WireRequest) -> WireResponse
 # -- operators -------------------------------------------------------------------------------------------------------
 
 
-def add_operator(world: World, asked: WireRequest) -> WireResponse:
+def add_operator(world: World, request: WireRequest) -> WireResponse:
     """`POST /operators`."""
-    body = parse_body(asked)
+    body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
     name = body.get("name")
@@ -195,17 +195,17 @@ def _transfer_peer(world: World, region: Region, body: dict[str, Any]) -> WireRe
     return build_pretty_response("The operator is created.")
 
 
-def answer_operators(world: World, asked: WireRequest) -> WireResponse:
+def answer_operators(world: World, request: WireRequest) -> WireResponse:
     """`GET /operators`, as text or as objects."""
     running = list(world.pd.schedule.operators.values())
-    if asked.get_parameter("object").lower() in ("true", "1"):
+    if request.get_parameter("object").lower() in ("true", "1"):
         return build_pretty_response([op.build_object() for op in running])
     return build_pretty_response([op.format_text() for op in running])
 
 
-def answer_finished_operators(world: World, asked: WireRequest) -> WireResponse:
+def answer_finished_operators(world: World, request: WireRequest) -> WireResponse:
     """`GET /operators/records?from=`: if there are none, PD answers 500."""
-    since = asked.get_parameter("from", "0")
+    since = request.get_parameter("from", "0")
     if not since.isdecimal():
         return build_pretty_response(f'strconv.ParseInt: parsing "{since}": invalid syntax', 400)
     finished_operators = [
@@ -257,7 +257,9 @@ def remove_store(world: World, store: int, force: bool) -> WireResponse:
         return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
     if meta.state is StoreState.TOMBSTONE:
         return build_pretty_response(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
-    up_count = sum(other.state is StoreState.UP for other in world.pd.stores.metas.values() if other is not meta)
+    up_count = sum(
+        other_store.state is StoreState.UP for other_store in world.pd.stores.metas.values() if other_store is not meta
+    )
     need = world.pd.config.parts["replication"]["max-replicas"]
     if up_count < need:
         text = (
@@ -272,16 +274,16 @@ def remove_store(world: World, store: int, force: bool) -> WireResponse:
     return build_pretty_response("The store is set as Offline.")
 
 
-def set_store_state(world: World, store: int, asked: WireRequest) -> WireResponse:
+def set_store_state(world: World, store: int, request: WireRequest) -> WireResponse:
     """`POST /store/<id>/state?state=`."""
     meta = world.pd.stores.metas.get(store)
     if meta is None:
         return build_pretty_response(f"[PD:core:ErrStoreNotFound]store {store} not found", 404)
-    state = asked.get_parameter("state").lower()
+    state = request.get_parameter("state").lower()
     if state == "offline":
         return remove_store(world, store, force=False)
     if state != "up":
-        return build_pretty_response(f"invalid state {asked.get_parameter('state')}", 400)
+        return build_pretty_response(f"invalid state {request.get_parameter('state')}", 400)
     if meta.state is StoreState.TOMBSTONE:
         return build_pretty_response(f"[PD:core:StoreTombstone]the store [{store}] is tombstone", 410)
     with world.kernel.change():
@@ -290,9 +292,9 @@ def set_store_state(world: World, store: int, asked: WireRequest) -> WireRespons
     return build_pretty_response("The store's state is updated.")
 
 
-def set_limit(world: World, asked: WireRequest) -> WireResponse:
+def set_limit(world: World, request: WireRequest) -> WireResponse:
     """`POST /stores/limit` and `/store/<id>/limit`: how many peers may be added or removed per minute."""
-    body = parse_body(asked)
+    body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
     rate = body.get("rate")
@@ -302,7 +304,7 @@ def set_limit(world: World, asked: WireRequest) -> WireResponse:
         return build_pretty_response("invalid rate which should be larger than 0", 400)
     kind = body.get("type", "")
     metas = world.pd.stores.metas
-    parts = asked.path.rstrip("/").split("/")
+    parts = request.path.rstrip("/").split("/")
     chosen_stores = (
         [metas[int(parts[-2])]] if parts[-2].isdecimal() and int(parts[-2]) in metas else list(metas.values())
     )
@@ -314,9 +316,9 @@ def set_limit(world: World, asked: WireRequest) -> WireResponse:
     return build_pretty_response("Set store limit successfully.")
 
 
-def set_rate_limit(world: World, asked: WireRequest) -> WireResponse:
+def set_rate_limit(world: World, request: WireRequest) -> WireResponse:
     """`POST /service-middleware/config/rate-limit`."""
-    body = parse_body(asked)
+    body = parse_body(request)
     if isinstance(body, WireResponse):
         return body
     label = body.get("label")

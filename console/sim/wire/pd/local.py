@@ -18,12 +18,12 @@ API_PREFIX = "/pd/api/v1"
 BUILD_TIME = "2026-01-08 06:34:11"
 
 
-def is_local(asked: WireRequest, path: str) -> bool:
+def is_local(request: WireRequest, path: str) -> bool:
     """Return whether this member answers without asking the leader."""
-    return path in LOCAL_PATHS or (path == "/config" and asked.method == "GET")
+    return path in LOCAL_PATHS or (path == "/config" and request.method == "GET")
 
 
-def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str) -> WireResponse:
+def answer_locally(world: World, member: PdMember, request: WireRequest, path: str) -> WireResponse:
     """Answer `/ping /status /version /config /admin/log`. The server answers `/health`, because that takes time."""
     if path == "/ping":
         return WireResponse(200, b"")
@@ -42,7 +42,7 @@ def answer_locally(world: World, member: PdMember, asked: WireRequest, path: str
         )
     if path == "/config":
         return build_pretty_response(build_config(world, member))
-    return build_pretty_response("The log level is updated." if asked.method == "POST" else None)
+    return build_pretty_response("The log level is updated." if request.method == "POST" else None)
 
 
 def build_config(world: World, member: PdMember) -> dict[str, Any]:
@@ -84,9 +84,9 @@ def build_config(world: World, member: PdMember) -> dict[str, Any]:
     }
 
 
-def answer_etcd_range(world: World, asked: Mapping[str, Any]) -> WireResponse:
+def answer_etcd_range(world: World, request_body: Mapping[str, Any]) -> WireResponse:
     """`POST /v3/kv/range`: the keys from `key` up to `range_end`. It has PD's temporary configuration, and TiDBs."""
-    first, beyond = (base64.b64decode(str(asked.get(name) or "")) for name in ("key", "range_end"))
+    first, beyond = (base64.b64decode(str(request_body.get(name) or "")) for name in ("key", "range_end"))
     ttl_values = {f"/config/ttl/{k}".encode(): v for k, v in world.pd.config.list_temporary_values(world.now).items()}
     pairs = {k: str(v).encode() for k, v in ttl_values.items()} | world.pd.registered
     matching_pairs = {k: v for k, v in sorted(pairs.items()) if first <= k < beyond}

@@ -22,9 +22,9 @@ def answer_region(q: PdCall) -> WireResponse:
     return build_compact_response(regions.build_region(q.world, region) if region else regions.NO_REGION)
 
 
-def decode_key(text: str, asked: WireRequest) -> bytes | None:
+def decode_key(text: str, request: WireRequest) -> bytes | None:
     """Decode a key in plain text or hexadecimal; return None if it is neither."""
-    if asked.get_parameter("format") != "hex":
+    if request.get_parameter("format") != "hex":
         return text.encode()
     try:
         return bytes.fromhex(text)

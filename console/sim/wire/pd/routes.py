@@ -109,7 +109,7 @@ _ROUTE_TABLE: tuple[tuple[str, str, PdRoute], ...] = (
 _COMPILED_ROUTES = tuple((method, re.compile(path), route) for method, path, route in _ROUTE_TABLE)
 
 
-def answer_as_leader(world: World, member: PdMember, asked: WireRequest, path: str, chance: Random) -> WireResponse:
+def answer_as_leader(world: World, member: PdMember, request: WireRequest, path: str, chance: Random) -> WireResponse:
     """Answer `path` (below /pd/api/v1) as the leader does."""
     path_exists = False
     for method, pattern, route in _COMPILED_ROUTES:
@@ -117,6 +117,6 @@ def answer_as_leader(world: World, member: PdMember, asked: WireRequest, path: s
         if match is None:
             continue
         path_exists = True
-        if method == ("GET" if asked.method == "HEAD" else asked.method):
-            return route(PdCall(world, member, asked, match.groups(), chance))
+        if method == ("GET" if request.method == "HEAD" else request.method):
+            return route(PdCall(world, member, request, match.groups(), chance))
     return answer_text(405, "Method Not Allowed") if path_exists else answer_not_found()

@@ -114,16 +114,16 @@ class PdPort:
     async def _answer_health(self) -> WireResponse:
         """Ping each member in turn, for 3 s at the most; the end of a process is mostly noticed at once."""
         outcomes = []
-        for other in sorted(self.world.pd.members.values(), key=lambda m: m.member_id):
-            outcomes.append((other, await self._ping_member(other)))
+        for other_member in sorted(self.world.pd.members.values(), key=lambda m: m.member_id):
+            outcomes.append((other_member, await self._ping_member(other_member)))
         return build_pretty_response(build_health(outcomes))
 
-    async def _ping_member(self, other: PdMember) -> bool:
+    async def _ping_member(self, other_member: PdMember) -> bool:
         remaining_s = PING_TIMEOUT_S
         while remaining_s > 0:
-            reach = check_member_connection(self.world.fabric, self.member, other)
+            reach = check_member_connection(self.world.fabric, self.member, other_member)
             if reach is ConnectionState.OK:
-                return other.phase is MemberPhase.SERVING
+                return other_member.phase is MemberPhase.SERVING
             if reach in (ConnectionState.GONE, ConnectionState.REFUSED, ConnectionState.NO_NAME):
                 # tests/records/kill_pd_leader: about one answer in twelve took the whole time-out
                 slow = reach is ConnectionState.GONE and remaining_s == PING_TIMEOUT_S and self.chance.random() < 0.08

@@ -19,11 +19,11 @@ class PdCall:
     """A request to the leader: the world, the asked member, the request, and the parts of its path."""
 
     def __init__(
-        self, world: World, member: PdMember, asked: WireRequest, part: tuple[str, ...], chance: Random
+        self, world: World, member: PdMember, request: WireRequest, part: tuple[str, ...], chance: Random
     ) -> None:
         self.world = world
         self.member = member
-        self.wire_request = asked
+        self.wire_request = request
         self.path_parts = part
         self.chance = chance
 
@@ -52,7 +52,7 @@ def count_pending_peers(world: World) -> Counter[int]:
     return Counter(s for r in world.pd.stores.find_regions("pending-peer") or () for s in r.reported_pending)
 
 
-def build_store(world: World, meta: StoreMeta, pending: Counter[int] | None = None) -> dict[str, Any]:
+def build_store(world: World, meta: StoreMeta, pending_peers: Counter[int] | None = None) -> dict[str, Any]:
     """Build one element of `/stores`; zero values are left out, as Go's omitempty does."""
     stores = world.pd.stores
     kernel = world.kernel
@@ -79,11 +79,13 @@ def build_store(world: World, meta: StoreMeta, pending: Counter[int] | None = No
     }
     return {
         "store": {k: v for k, v in store.items() if v not in (0, "", False)},
-        "status": _build_status(world, meta, beat_ns, count_pending_peers(world) if pending is None else pending),
+        "status": _build_status(
+            world, meta, beat_ns, count_pending_peers(world) if pending_peers is None else pending_peers
+        ),
     }
 
 
-def _build_status(world: World, meta: StoreMeta, beat_ns: int, pending: Counter[int]) -> dict[str, Any]:
+def _build_status(world: World, meta: StoreMeta, beat_ns: int, pending_peers: Counter[int]) -> dict[str, Any]:
     leaders = max(0, world.pd.stores.leader_counts[meta.id])
     regions = world.pd.stores.region_counts[meta.id]
     size = _get_region_size(world)
@@ -99,7 +101,7 @@ def _build_status(world: World, meta: StoreMeta, beat_ns: int, pending: Counter[
         "region_weight": normalize_number(meta.region_weight),
         "region_score": normalize_number(_calculate_region_score(meta, regions * size)),
         "region_size": regions * size,
-        "pending_peer_count": pending[meta.id],
+        "pending_peer_count": pending_peers[meta.id],
         "slow_score": meta.slow_score,
         "network_slow_score": {str(k): v for k, v in meta.network_slow.items()},
         "is_busy": meta.busy,
@@ -200,17 +202,17 @@ def build_member(member: PdMember, versions: bool = True) -> dict[str, Any]:
     return view
 
 
-def build_members(world: World, asked: PdMember) -> dict[str, Any]:
+def build_members(world: World, queried_member: PdMember) -> dict[str, Any]:
     """Build `/members` as this member sees it; a dead member stays in the list."""
     members = world.pd.members
     view: dict[str, Any] = {
         "header": {"cluster_id": world.pd.id},
         "members": [build_member(m) for m in sorted(members.values(), key=lambda m: m.member_id)],
     }
-    if asked.leader in members:
-        view["leader"] = build_member(members[asked.leader])
-    if asked.etcd_leader in members:
-        view["etcd_leader"] = build_member(members[asked.etcd_leader])
+    if queried_member.leader in members:
+        view["leader"] = build_member(members[queried_member.leader])
+    if queried_member.etcd_leader in members:
+        view["etcd_leader"] = build_member(members[queried_member.etcd_leader])
     return view
 
 

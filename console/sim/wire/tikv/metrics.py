@@ -175,8 +175,8 @@ def _add_histogram(
     page: MetricsPage, name: str, help_text: str, rows: list[tuple[dict[str, str], DurationHistogram]]
 ) -> None:
     page.begin_family(name, "histogram", help_text)
-    for labels, seen in rows:
-        page.add_histogram(name, labels, seen.bounds, seen.counts, seen.total, seen.sum)
+    for labels, histogram in rows:
+        page.add_histogram(name, labels, histogram.bounds, histogram.counts, histogram.total, histogram.sum)
 
 
 def _add_requests(node: StoreNode, page: MetricsPage) -> None:
@@ -199,12 +199,12 @@ def _add_requests(node: StoreNode, page: MetricsPage) -> None:
             ({"type": "snapshot", "status": "success"}, int(n.get.total)),
         ],
     )
-    for name, help_text, seen in (
+    for name, help_text, histogram in (
         ("append_log", "Bucketed histogram of peer appending log duration.", n.append),
         ("commit_log", "Bucketed histogram of peer commits logs duration.", n.commit),
         ("apply_log", "Bucketed histogram of peer applying log duration.", n.apply),
     ):
-        _add_histogram(page, f"tikv_raftstore_{name}_duration_seconds", help_text, [({}, seen)])
+        _add_histogram(page, f"tikv_raftstore_{name}_duration_seconds", help_text, [({}, histogram)])
     _add_histogram(
         page,
         "tikv_raftstore_request_wait_time_duration_secs",

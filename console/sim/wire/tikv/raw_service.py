@@ -54,35 +54,35 @@ MESSAGES = build_messages(
 )
 
 
-def _get_expected(asked: Any) -> bytes | None:
-    return None if asked.previous_not_exist else bytes(asked.previous_value)
+def _get_expected(request: Any) -> bytes | None:
+    return None if request.previous_not_exist else bytes(request.previous_value)
 
 
-def _format_swap(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
-    current_value = found.get(asked.key)
+def _format_swap(request: Any, found_values: dict[bytes, bytes]) -> dict[str, Any]:
+    current_value = found_values.get(request.key)
     return {
-        "succeed": current_value == _get_expected(asked),
+        "succeed": current_value == _get_expected(request),
         "previous_not_exist": current_value is None,
         "previous_value": current_value,
     }
 
 
-def _format_scan(asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
-    pairs = islice(found.items(), min(asked.limit, len(found)))
-    return {"kvs": [{"key": key, "value": b"" if asked.key_only else value} for key, value in pairs]}
+def _format_scan(request: Any, found_values: dict[bytes, bytes]) -> dict[str, Any]:
+    pairs = islice(found_values.items(), min(request.limit, len(found_values)))
+    return {"kvs": [{"key": key, "value": b"" if request.key_only else value} for key, value in pairs]}
 
 
-def _parse_checksum(asked: Any) -> dict[str, Any]:
+def _parse_checksum(request: Any) -> dict[str, Any]:
     """Return the fields of a request for a checksum. Only its first range is read."""
-    first = asked.ranges[0] if asked.ranges else MESSAGES["KeyRange"]()
+    first = request.ranges[0] if request.ranges else MESSAGES["KeyRange"]()
     return {"start": first.start_key, "end": first.end_key, "is_load": False}
 
 
-def _format_checksum(_asked: Any, found: dict[bytes, bytes]) -> dict[str, Any]:
+def _format_checksum(_request: Any, found_values: dict[bytes, bytes]) -> dict[str, Any]:
     checksum = 0
-    for key, value in found.items():
+    for key, value in found_values.items():
         checksum ^= zlib.crc32(key + value)
-    return {"checksum": checksum, "total_kvs": len(found)}
+    return {"checksum": checksum, "total_kvs": len(found_values)}
 
 
 # For each call: the fields of its `RawRequest`, and those of its response.
@@ -105,24 +105,24 @@ _CALLS: dict[str, tuple[Callable[[Any], dict[str, Any]], Callable[[Any, dict[byt
 }
 
 
-def check_cluster_id(asked: Any, own_id: int) -> None:
+def check_cluster_id(request: Any, own_id: int) -> None:
     """Raise GRPCError for a request that names another cluster, as TiKV does (docs/facts/tikv.md)."""
-    if asked.context.cluster_id not in (0, own_id):
+    if request.context.cluster_id not in (0, own_id):
         raise GRPCError(Status.INVALID_ARGUMENT, "the cluster id of the request does not match the TiKV cluster")
 
 
-def parse_request(call: str, asked: Any) -> RawRequest:
+def parse_request(call: str, request: Any) -> RawRequest:
     """Return the request in the message of a call."""
-    context = asked.context
+    context = request.context
     route = context.region_id, context.region_epoch.version, context.peer.store_id
-    fields = _CALLS[call][0](asked)
+    fields = _CALLS[call][0](request)
     return RawRequest(*route, is_stale=context.stale_read, is_replica_read=context.replica_read, **fields)
 
 
-def format_response(call: str, asked: Any, response: RawResponse) -> Any:
+def format_response(call: str, request: Any, response: RawResponse) -> Any:
     """Return the message that answers a call."""
     if response.error is None:
-        fields = _CALLS[call][1](asked, response.found)
+        fields = _CALLS[call][1](request, response.found)
     else:
         hint = {"leader": {"store_id": response.leader[0], "id": response.leader[1]}} if response.leader else {}
         fields = {"region_error": {"message": response.error.replace("_", " "), response.error.value: hint}}
