@@ -102,7 +102,7 @@ class RealApiServer:
             for name, process in self._processes.items():
                 assert process.poll() is None, (self._folder / f"{name}.log").read_text()[-2000:]
             async with self.admin.open("GET", "/readyz") as answer:
-                return answer.status == 200
+                return answer.status_code == 200
 
         await wait_until(is_ready)
 
@@ -141,7 +141,9 @@ class RealApiServer:
     async def _ask_pod(self, request: web.BaseRequest) -> web.StreamResponse:
         path = f"{request.headers['X-Forwarded-Uri']}?{request.query_string}"
         async with self._simulated.open(request.method, path, await request.read() or None) as answer:
-            return web.Response(status=answer.status, body=await answer.read(), content_type=answer.content_type)
+            body = b"".join([piece async for piece in answer.aiter_raw()])
+            content_type = answer.headers.get("content-type", "application/octet-stream")
+            return web.Response(status=answer.status_code, body=body, headers={"Content-Type": content_type})
 
     async def _play_chaos_mesh(self) -> None:
         """Hand each NetworkChaos to the simulated Chaos Mesh, and its status back."""
