@@ -48,7 +48,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--alone", action="store_true", help="leave out harlequin")
     parser.add_argument("--project", help="only time a kill of tikv1 in this Compose project, beside docker kill")
+    parser.add_argument("--checker", action="store_true", help="only measure `history check`, beside Porcupine")
     options = parser.parse_args()
+    if options.checker:
+        print(measure_checker())
+        return 0
     with tempfile.TemporaryDirectory(prefix="chaos-bench-", ignore_cleanup_errors=True) as home:
         env = {"CHAOS_CONSOLE_HOME": home, "CHAOS_CONSOLE_CONFIG": f"{home}/none.toml", "PYTHONPATH": os.getcwd()}
         if options.project:
@@ -56,7 +60,7 @@ def main() -> int:
             print(times | {"inject kill / docker kill": round(times["inject kill s"] / times["docker kill s"], 1)})
             return 0
         columns = measure_programs(env | {"HOME": home}, is_alone=options.alone)
-        code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search() | measure_checker()
+        code = _measure_inject(env) | _measure_code() | measure_kill_switch() | measure_search()
     machine = f"{platform.machine()}, {os.cpu_count()} cores"
     ratios = _calculate_ratios(columns)
     result = {"machine": machine, "size": list(TERMINAL_SIZE), "rows": columns, "code": code, "ratios": ratios}
