@@ -23,7 +23,17 @@ MAX_BYTES = 2_000_000
 MAX_OLD_FILES = 3  # older files
 MAX_ENTRY = 20_000  # characters of one entry, traceback included
 ENTRY_OVERHEAD = 1000  # characters for the other fields of an entry
-_QUIET_LOGGERS = ("asyncio", "docker", "httpcore", "httpx", "urllib3", "aiosqlite", "markdown_it", "chaostoolkit")
+_QUIET_LOGGERS = (
+    "asyncio",
+    "docker",
+    "hpack",
+    "httpcore",
+    "httpx",
+    "urllib3",
+    "aiosqlite",
+    "markdown_it",
+    "chaostoolkit",
+)
 
 
 class RedactingFormatter(logging.Formatter):

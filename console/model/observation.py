@@ -61,10 +61,11 @@ URGENT_FAILURES = 8  # of one request in a row; the detectors have drawn their c
 
 
 class UrgencyFilter:
-    """Tells the urgent observations of one stream. A request that keeps failing in the same way is no longer urgent."""
+    """Tells the urgent observations of one stream. Neither a lasting failure nor an unchanged list is one."""
 
     def __init__(self) -> None:
         self._failures: dict[tuple[str, str], tuple[object, int]] = {}  # by source and kind: the failure, and how often
+        self._instances: object = None  # the last list
 
     def is_urgent(self, obs: Observation) -> bool:
         """Take the next observation, and return whether it needs a look at once."""
@@ -72,6 +73,10 @@ class UrgencyFilter:
         if not is_urgent(obs):
             return False
         failure = (obs.data.get("error") or obs.data.get("status")) if isinstance(obs.data, dict) else None
+        if obs.src in PLATFORM_SOURCES and obs.kind == "containers":
+            last_instances = self._instances
+            self._instances = obs.data
+            return bool(obs.data != last_instances)
         if obs.src in PLATFORM_SOURCES or failure is None:
             return True
         count = count + 1 if failure == last_failure else 1

@@ -71,7 +71,7 @@ class Sources:
             lambda: STORES_PER_BEAT if self.asks_in_round else len(self.directory.status_urls),
             lambda: self.asks_in_round,
         )
-        self._buffer = ObservationBuffer(emit, lambda: self._pace.poll_rate is PollRate.IDLE)
+        self._buffer = ObservationBuffer(emit, self._is_resting)
         self._plan = plan
         self._clock = clock
         self._emit = self._buffer.add
@@ -92,6 +92,9 @@ class Sources:
     def asks_in_round(self) -> bool:
         """Whether the stores are so many that minutes may pass until one is asked."""
         return self._is_proxied and len(self.directory.status_urls) > MAX_SINGLY_PROBED
+
+    def _is_resting(self) -> bool:
+        return self._pace.poll_rate is PollRate.IDLE
 
     def is_probed(self, component: str) -> bool:
         """Return whether a store's own port is probed within seconds."""
@@ -178,11 +181,11 @@ class Sources:
 
     async def _emit_ticks(self) -> None:
         """Emit how late the event loop is, which tells how reliable all other measured times are."""
-        logged_rate = None
+        was_resting = False
         while True:
-            if self._pace.poll_rate is not logged_rate:
-                logged_rate = self._pace.poll_rate
-                LOG.debug("poll rate %s", logged_rate.name)
+            if self._is_resting() != was_resting:
+                was_resting = not was_resting
+                LOG.info("polling is at rest" if was_resting else "polling is active")
             due = await self._clock.sleep_until_due(self._clock.now(), self._pace.get_period(Poll.TICK))
             now = self._clock.now()
             lag = max(0.0, (now - due) / self._clock.speed) * 1000

@@ -139,8 +139,14 @@ class Diagnoser:
         run = self._run
         if run is None or run.author != RULES_AUTHOR or run.status is not DiagnosisStatus.DONE:
             return
-        if run.incident == diagnosed.incident.id and run.diagnosis != diagnosed.diagnosis:
-            self._set_run(replace(run, diagnosis=diagnosed.diagnosis, text=diagnosed.diagnosis.narrative))
+        before = run.diagnosis
+        after = diagnosed.diagnosis
+        if run.incident != diagnosed.incident.id or before == after:
+            return
+        self._run = replace(run, diagnosis=after, text=after.narrative)
+        # New figures are no event: they are shown with the observation that brought them.
+        if before is None or (before.fault, before.component) != (after.fault, after.component):
+            self._changed()
 
     def find_run(self, incident: str) -> DiagnosisRun | None:
         """Return the newest run about an incident."""

@@ -64,10 +64,9 @@ def measure_programs(env: Environment, *, is_alone: bool) -> Columns:
         }
         columns = _measure_starts(commands, env)
         with ExitStack() as stack:
-            debug_env = {**env, "CHAOS_CONSOLE_DEBUG": "1"}  # the log then has each change of the poll rate
-            programs = {name: _start(stack, command, debug_env) for name, command in commands.items()}
+            programs = {name: _start(stack, command, env) for name, command in commands.items()}
             _measure_rest(programs, Path(env["CHAOS_CONSOLE_HOME"], LOG_FILE), columns)
-            _measure_fault(programs, columns)
+            _measure_fault({name: p for name, p in programs.items() if name != FLOOR}, columns)
     columns[LARGE] = _measure_large_cluster(env)
     return columns
 
@@ -102,15 +101,15 @@ def _measure_rest(programs: dict[str, WatchedProgram], log: Path, columns: Colum
     """Measure the first window through which the console was at rest. Raises RuntimeError if there is none."""
 
     def list_poll_rates() -> list[str]:
-        return re.findall(r"poll rate (\w+)", log.read_text())
+        return re.findall(r"polling is (at rest|active)", log.read_text())
 
     for _ in range(MAX_REST_WINDOWS):
         deadline = time.monotonic() + REST_S
-        while list_poll_rates()[-1:] != ["IDLE"] and time.monotonic() < deadline:
+        while list_poll_rates()[-1:] != ["at rest"] and time.monotonic() < deadline:
             _measure_costs(programs, 2.0)
         rates = list_poll_rates()
         costs = _measure_costs(programs, REST_S)
-        if rates[-1] == "IDLE" and rates == list_poll_rates():
+        if rates[-1:] == ["at rest"] and rates == list_poll_rates():
             break
     else:
         raise RuntimeError("the console did not come to rest; measure on a quieter machine")

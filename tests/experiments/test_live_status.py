@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunState
-from console.experiments.runs.in_session import LiveStatus, read_live_status
+from console.experiments.runs.live_status import LiveStatus, read_live_status
 
 from .test_protocol import FakeWorld, build_experiment
 

@@ -6,67 +6,22 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
 from console.model.fault import Outcome
-from console.model.measures import SAMPLED_MEASURES, Measure
-from console.model.run_behaviour import find_phase_median
 from console.model.session_api import RefusedError
 from console.model.text import clean_line
-from console.model.view import ExperimentEntry, ExperimentRun, Gauge
+from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
 
-from ..analysis import measure_run
-from ..budget import calculate_min_seconds
-from ..gates import evaluate_mandatory_gates
-from ..run_state import RunState
+if TYPE_CHECKING:
+    from ..run_state import RunState
 
 ReportSender = Callable[[Run], Sequence[str]]  # blocks, and returns messages for the timeline
-
-
-class LiveStatus(Struct, frozen=True):
-    """One moment of a run. A gate that can only be evaluated at the end is None."""
-
-    phase: str
-    gauges: tuple[Gauge, ...]
-    verdicts: tuple[CriterionVerdict, ...]
-    gates: tuple[GateResult, ...]
-
-
-def read_live_status(state: RunState) -> LiveStatus:
-    """Return the present status of a run."""
-    verdicts = measure_run(state)[2]
-    return LiveStatus(state.phase, _build_gauges(state), verdicts, evaluate_mandatory_gates(state, verdicts))
-
-
-def find_phase_end(state: RunState) -> float | None:
-    """Return when the present phase ends as planned, or None while that is not known."""
-    e = state.experiment
-    if state.phase == "baseline":
-        return next((s.t + e.baseline_s for s in state.samples if s.ops is not None), None)
-    began = next((s.t for s in state.samples if s.phase == state.phase), None)
-    if began is None or state.phase == "recovery":
-        return None if began is None else began + e.recovery_s
-    return max(began + calculate_min_seconds(e) - e.baseline_s, (state.began or 0.0) + e.duration_s)
-
-
-def _build_gauges(state: RunState) -> tuple[Gauge, ...]:
-    if not state.samples:
-        return ()
-    return tuple(_build_gauge(state, measure) for measure in SAMPLED_MEASURES)
-
-
-def _build_gauge(state: RunState, measure: Measure) -> Gauge:
-    live = measure.read_sample(state.samples[-1])
-    bound = measure.bound(state.experiment.limits) if measure.bound is not None else None
-    within_bound = None if bound is None or live is None else bound.is_kept_by(live)
-    baseline = find_phase_median(state.samples, "baseline", measure)
-    label = "CPU limit used (max)" if measure.name == "cpu" else measure.label  # steps give percent of a core
-    return Gauge(label, measure.unit, baseline, live, "" if bound is None else str(bound), within_bound)
 
 
 def install_experiments(session: Session, home: Path, send_report: ReportSender | None = None) -> None:
@@ -178,6 +133,7 @@ class LibraryExperiments:
 
     def _update_status(self, state: RunState) -> None:
         """Update gauges, criteria and gates from the present state of the run."""
+        from .live_status import find_phase_end, read_live_status
 
         status = read_live_status(state)
         self._update_run(
