@@ -252,6 +252,7 @@ class Recorder:
 
     async def _read(self, client: int, part: _Range, key: _Key, *, is_final: bool = False) -> bool:
         operation = self._begin(client, key, "read", None)
+        former = None
         is_stale = self.stale_reads and not is_final
         revisits = not (is_final or is_stale) and client < CLIENT_GROUPS and read_loop_time() > part.revisited_at
         if key.model is Model.SET:
@@ -271,6 +272,8 @@ class Recorder:
         # A read changes nothing, so one without a response was not done.
         outcome = OperationOutcome.DONE if result.outcome is OperationOutcome.DONE else OperationOutcome.NOT_DONE
         self._end(key, replace(operation, value=value, outcome=outcome, node=result.store))
+        if former is not None and outcome is not OperationOutcome.DONE:
+            self._recent.pop()  # a former leader has to refuse, so the lanes do not show that
         return outcome is OperationOutcome.DONE
 
     async def _write(self, client: int, part: _Range, key: _Key, function: str) -> None:

@@ -54,7 +54,8 @@ class ClientController(Generic[State]):
         """End the process with the session, with some time to remove its keys. A simulated cluster takes them along."""
         if self._process is None or self._following is None or not self.is_running:
             return
-        process, following = self._process, self._following
+        process = self._process
+        following = self._following
         process.stop()
         await asyncio.wait({following}, timeout=0 if self._resources.embedded else CLOSE_TIMEOUT_S)
         following.cancel()

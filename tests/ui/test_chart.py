@@ -126,8 +126,8 @@ def test_no_label_of_a_loss_overprints_another() -> None:
     assert {label.strip() for label in labels} == {"stalled 2 s"}
 
 
-@pytest.mark.parametrize(("cells", "glyph"), [("rwx", "▪"), ("rxx", "x"), ("x  ", "x"), ("r-x", "─"), ("rr?", "?")])
-def test_the_data_line_shows_a_refusal_only_where_most_clients_had_one(cells: str, glyph: str) -> None:
+@pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-x", "─"), ("rr?", "?")])
+def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: str) -> None:
     tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
     drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(0.0, 1.0, 1))
     assert get_plain_text(drawn)[AXIS_WIDTH:] == glyph

@@ -27,12 +27,10 @@ def draw_check_line(check: CheckState, axis: TimeAxis) -> Line:
 
 
 def _merge_cells(column: Sequence[str]) -> Span:
-    """Return the worst of the clients' cells. A refusal counts only if most had one: each move of a leader has some."""
+    """Return the worst of the clients' cells."""
     cells = [cell for cell in column if cell != consistency.IDLE_CELL]
     if not cells:
         return (" ", "t")
-    if 2 * cells.count(consistency.FAILED_CELL) <= len(cells):
-        cells = [cell for cell in cells if cell != consistency.FAILED_CELL]
     glyph, style, _ = next((look for cell, look in LOOK_BY_CELL.items() if cell in cells), DONE_LOOK)
     return (glyph, style)
 

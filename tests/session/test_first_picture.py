@@ -1,0 +1,54 @@
+"""Test a session that a screen waits for: what comes after the first picture, and what counts as news."""
+
+import asyncio
+
+import pytest
+
+from console.model.fault import InjectionRequest, Refusal
+from console.model.observation import Observation
+from console.session import live
+from console.session.factory import open_session
+from console.session.options import Options
+
+TIMEOUT_S = 120.0
+
+
+@pytest.mark.thorough
+async def test_preflight_follows_the_first_picture_and_precedes_a_fault(tmp_path, monkeypatch):
+    monkeypatch.setattr(live, "FIRST_PICTURE_TIMEOUT_S", TIMEOUT_S)
+    session = await open_session(Options(sim=True, home=tmp_path))
+    has_begun, may_end = asyncio.Event(), asyncio.Event()
+
+    async def hold_preflight():
+        has_begun.set()
+        await may_end.wait()
+
+    monkeypatch.setattr(session.operations, "check_availability", hold_preflight)
+    try:
+        await session.start(draws_first=True)
+        injecting = asyncio.create_task(session.operations.inject(InjectionRequest("explode", "tikv1")))
+        await has_begun.wait()
+        assert session.cluster.leader is not None
+        assert not injecting.done()
+        may_end.set()
+        result = await injecting
+        assert isinstance(result, Refusal)
+        assert result.code == "UNKNOWN_KIND"
+    finally:
+        await session.close("the test is over")
+
+
+@pytest.mark.thorough
+async def test_region_list_is_news_only_when_a_leader_has_moved(tmp_path):
+    session = await open_session(Options(sim=True, home=tmp_path))
+
+    def is_news(t, leader, size_mb):
+        body = {"count": 1, "regions": [{"id": 7, "leader": leader, "voters": [1, 2, 3], "size_mb": size_mb}]}
+        before = session.news
+        session.feed(Observation(t, "pd0", "region-list", {"status": 200, "body": body}))
+        return session.news != before
+
+    try:
+        assert [is_news(0.1, 1, 10), is_news(0.2, 1, 20), is_news(0.3, 2, 20)] == [True, False, True]
+    finally:
+        await session.close("the test is over")
