@@ -126,7 +126,7 @@ def test_no_label_of_a_loss_overprints_another() -> None:
     assert {label.strip() for label in labels} == {"stalled 2 s"}
 
 
-@pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-x", "─"), ("rr?", "?")])
+@pytest.mark.parametrize(("cells", "glyph"), [("rww", "▪"), ("rwx", "x"), ("x  ", "x"), ("r-w", "─"), ("rr?", "?")])
 def test_the_data_line_shows_the_worst_result_of_the_clients(cells: str, glyph: str) -> None:
     tick = CheckTick(0.0, 1.0, tuple(cell * CELLS_PER_TICK for cell in cells))
     drawn = draw_check_line(CheckState("a", ticks=(tick,)), TimeAxis(0.0, 1.0, 1))
