@@ -207,10 +207,14 @@ class PdMemberProbe:
         await self._request_all(VIEW_POLLS)
 
     async def _request_slow(self) -> None:
-        if self._lead() in (None, self.name):
-            left_out = {kind: times for kind, times in self._skips_left.items() if times}
-            self._skips_left = {kind: times - 1 for kind, times in left_out.items()}
-            await self._request_all(tuple(poll for poll in SLOW_POLLS if poll.kind not in left_out))
+        """Send the polls that only the leader gets. Every member gets them while no leader is known."""
+        for poll in SLOW_POLLS:
+            if self._lead() not in (None, self.name):
+                return
+            if self._skips_left.get(poll.kind):
+                self._skips_left[poll.kind] -= 1
+            else:
+                await self._request(poll)
 
     async def _request_all(self, polls: tuple[PdPoll, ...]) -> bool:
         results = [await self._request(poll) for poll in polls]
