@@ -100,18 +100,13 @@ class Sources:
         """Return whether a store's own port is probed within seconds."""
         return component in self.directory.status_urls and not self.asks_in_round
 
-    def start(self) -> None:
-        """Begin to observe."""
-        self.start_cluster()
-        self.start_load_log()
-
     def start_load_log(self) -> None:
         """Begin to read the output of the cluster's load generator."""
         if self._plan.instances is not None:
             load = YcsbSource(self._plan.instances, lambda: self.directory.load, self._clock, self._emit)
             self._tasks.start("ycsb", load.run())
 
-    def start_cluster(self) -> None:
+    def start(self) -> None:
         """Begin to observe the platform and the servers."""
         self._tasks.start("tick", self._emit_ticks())
         self._tasks.start("host", HostSource(self._clock, self._emit).run())

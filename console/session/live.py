@@ -111,7 +111,7 @@ class Session:
         if self.resources.supervisor is not None:
             await self.resources.supervisor.revert_leftovers(self)
             self.tasks.start("supervisor", self.resources.supervisor.run(self))
-        self.sources.start_cluster()
+        self.sources.start()
         if not draws_first:
             self._start_background_tasks()
             return

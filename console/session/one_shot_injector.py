@@ -85,7 +85,7 @@ async def open_one_shot_injector(options: Options) -> AsyncIterator[OneShotInjec
         stack.push_async_callback(lab.close)
         injector = OneShotInjector(actor, clock, options.settings.observe.poll)
         stack.push_async_callback(injector.sources.close)
-        injector.sources.start_cluster()  # the guard does not look at the load
+        injector.sources.start()
         await actor.refresh()
         yield injector
 
