@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from unittest import mock
-
-from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.consistency import CheckRequest

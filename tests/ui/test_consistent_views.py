@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import random
 import re
 from collections.abc import Sequence
@@ -266,7 +267,7 @@ async def test_starved_console_blames_no_component_unless_the_platform_does() ->
 async def test_an_incident_that_nobody_injected_stands_apart_and_is_not_timed() -> None:
     _, record = await asyncio.to_thread(play_and_record, "kill tikv0", 5, "pause pd0", 5, "revert", 40)
     kept = [obs for obs in record.observations if obs.src != "lab" or obs.data["kind"] == "kill"]
-    (view,) = await replay(replace(record, observations=kept), (record.duration,))
+    (view,) = await replay(dataclasses.replace(record, observations=kept), (record.duration,))
     async with open_app(view=view, size=(160, 48)) as driver:
         assert re.search(
             r"kill tikv0 seen in 0.\d s · clients stalled \d+ s.* ▲ pause pd0 not injected here · during another fault",

@@ -7,11 +7,11 @@ import os
 import shutil
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pyte
 import pytest
-from msgspec.structs import replace
 
 from console.demo.script import load_scripts
 from console.demo.tape.recording import SizeError, TapeFormat, parse_size, record_demo, record_replay
