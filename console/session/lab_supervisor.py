@@ -22,7 +22,7 @@ from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describ
 BEAT_S = 0.5  # while a fault is live, whose end may be due
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab
 RENEW_EVERY_S = 5.0  # by the clock, because the beats of a starved console are long
-REFRESH_ANYWAY_BEATS = 10  # the journal is read even if no other process has written
+REFRESH_ANYWAY_S = 5  # the journal is read even if no other process has written
 SWEEP_EVERY_S = 30.0  # for helpers that appeared late, or whose process died while it used them
 
 
@@ -151,17 +151,21 @@ class LabSupervisor:
 
     async def run(self, session: SupervisedSession) -> None:
         """Renew the lease and start due reverts until cancelled. A journal that fails does not delay a revert."""
-        beat = 0
+        elapsed_s = 0.0  # the sum of the beats
         renewed_at = time.monotonic()
         numbers = itertools.count()
         while True:
-            await asyncio.sleep(calculate_beat_delay(BEAT_S if self._actor.live else REST_BEAT_S))
-            beat += 1
+            beat_s = BEAT_S if self._actor.live else REST_BEAT_S
+            await asyncio.sleep(calculate_beat_delay(beat_s))
+            last_second = int(elapsed_s)
+            elapsed_s += beat_s
+            second = int(elapsed_s)
             try:
                 if self._has_lease and time.monotonic() - renewed_at >= RENEW_EVERY_S:
                     renewed_at = time.monotonic()
                     await self._renew_lease(session)
-                await self._refresh_journal(anyway=beat % REFRESH_ANYWAY_BEATS == 0)
+                if second > last_second:
+                    await self._refresh_journal(anyway=second % REFRESH_ANYWAY_S == 0)
             except (StorageError, PlatformError) as error:
                 self._warn_once(session, str(error))
             for work in session.collect_due_reverts():

@@ -225,7 +225,7 @@ async def test_the_journal_is_read_when_somebody_else_has_written(
         nonlocal count
         count += 1
         refreshed.append(hands.refreshed)
-        return count > 2
+        return count > 4
 
     await run_beats(mine, kept, monkeypatch, count_refreshes)
     assert refreshed[-1] == 1, "the first time, and not again"
