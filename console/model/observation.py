@@ -69,19 +69,27 @@ class UrgencyFilter:
 
     def is_urgent(self, obs: Observation) -> bool:
         """Take the next observation, and return whether it needs a look at once."""
-        last_failure, count = self._failures.pop((obs.src, obs.kind), (None, 0))
         if not is_urgent(obs):
+            self._failures.pop((obs.src, obs.kind), None)
             return False
+        if obs.src in PLATFORM_SOURCES:
+            return obs.kind != "containers" or self._is_new_list(obs.data)
+        return self._count_failures(obs) <= URGENT_FAILURES
+
+    def _is_new_list(self, instances: object) -> bool:
+        is_new = instances != self._instances
+        self._instances = instances
+        return is_new
+
+    def _count_failures(self, obs: Observation) -> int:
+        """Return how often in a row a request has failed in this way; 0 for an observation that is no failure."""
+        last_failure, count = self._failures.pop((obs.src, obs.kind), (None, 0))
         failure = (obs.data.get("error") or obs.data.get("status")) if isinstance(obs.data, dict) else None
-        if obs.src in PLATFORM_SOURCES and obs.kind == "containers":
-            last_instances = self._instances
-            self._instances = obs.data
-            return bool(obs.data != last_instances)
-        if obs.src in PLATFORM_SOURCES or failure is None:
-            return True
+        if failure is None:
+            return 0
         count = count + 1 if failure == last_failure else 1
         self._failures[obs.src, obs.kind] = failure, count
-        return count <= URGENT_FAILURES
+        return count
 
 
 class Reach(StrEnum):

@@ -532,13 +532,13 @@ async def _read_json(response: Response) -> Any:
     return json_text.decode_json(await http_body.read_body(response, caps.ENGINE_RESPONSE), caps.ENGINE_RESPONSE)
 
 
-def _wait_for_exit_code(api: docker.APIClient, made: str) -> int:
+def _wait_for_exit_code(api: docker.APIClient, exec_id: str) -> int:
     """Return the exit code of a command whose output has ended; the engine may report it a moment later.
 
     Raises EngineError.
     """
     until = time.monotonic() + EXIT_CODE_TIMEOUT_S
-    while (code := api.exec_inspect(made).get("ExitCode")) is None:
+    while (code := api.exec_inspect(exec_id).get("ExitCode")) is None:
         if time.monotonic() > until:
             raise EngineError("the command did not end in time")
         time.sleep(0.02)

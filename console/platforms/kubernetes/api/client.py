@@ -136,12 +136,14 @@ class KubeApi:
         headers: Mapping[str, str] | None,
         log_in: LogIn,
     ) -> AsyncIterator[Response]:
-        content = body if isinstance(body, bytes) else b"" if body is None else _encode(body)
+        content = b""
         request_headers = {"Accept": "*/*"}
         if body is not None:
+            content = body if isinstance(body, bytes) else _encode(body)
             request_headers["Content-Type"] = MERGE_PATCH if method == "PATCH" else JSON_TYPE
         request_headers.update(headers or {})
-        query = f"{'&' if '?' in path else '?'}{urlencode(parameters)}" if parameters else ""
+        separator = "&" if "?" in path else "?"
+        query = separator + urlencode(parameters) if parameters else ""
         credentials = await log_in()
         try:
             for is_last in (False, True):

@@ -71,11 +71,11 @@ class DockerApi:
         if not isinstance(response, web.Response) or not response.body or response.status != 200:
             return response
         if path == "/version":
-            return build_json_response(self._profile.adapt_version(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+            return build_json_response(self._profile.adapt_version(json.loads(response.body)))  # type: ignore[arg-type] # a JSON body is bytes
         if path == "/info":
-            return build_json_response(self._profile.adapt_info(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+            return build_json_response(self._profile.adapt_info(json.loads(response.body)))  # type: ignore[arg-type] # a JSON body is bytes
         if _SHAPED_PATHS.fullmatch(path):
-            return build_json_response(self._profile.adapt_containers(json.loads(response.body)))  # type: ignore[arg-type] # bytes, as `ok` made them
+            return build_json_response(self._profile.adapt_containers(json.loads(response.body)))  # type: ignore[arg-type] # a JSON body is bytes
         return response
 
     def _refuse_version(self, api: tuple[int, int]) -> web.Response | None:
