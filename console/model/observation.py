@@ -46,7 +46,7 @@ def is_urgent(obs: Observation) -> bool:
     if obs.src == CHECK:
         return False
     if obs.src == READER:
-        return isinstance(obs.data, dict) and bool(obs.data.get("waited_s"))
+        return isinstance(obs.data, dict) and bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
     if obs.src == OWN_LOAD:
         return True
     if obs.src == YCSB:
