@@ -41,5 +41,6 @@ def _is_possible(latest_round: ReadRound) -> bool:
         and len(latest_round.stalled) <= latest_round.regions
         and len(latest_round.served) <= latest_round.regions
         and 0 <= latest_round.waited_s < math.inf
+        and 0 <= (latest_round.timestamp_waited_s or 0.0) < math.inf
         and all(0 <= read.ms < math.inf for read in latest_round.served)
     )

@@ -40,7 +40,16 @@ def describe_client_stats(stats: ClientStats, *, is_open: bool) -> str:
         sentences.append(OTHERS_NOT_MEASURED)
     else:
         sentences = [_describe_counters(load, is_open=is_open), NOT_MEASURED]
-    return " ".join(filter(None, sentences))
+    return " ".join(filter(None, (_describe_timestamp_stall(stats.timestamp_stall, is_open=is_open), *sentences)))
+
+
+def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
+    """Return for how long no transaction could begin; empty if PD's timestamps did not stall."""
+    if not stall.has_happened:
+        return ""
+    if is_open and stall.present_s:
+        return f"No transaction can begin: PD has given no timestamp for {_format_present_stall(stall)}."
+    return f"No transaction could begin for {_format_stall(stall)}: PD gave no timestamp."
 
 
 def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:

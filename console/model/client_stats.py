@@ -4,6 +4,8 @@ A client that counts its own operations is the best source. The console's own re
 serve, and how long a read waits. The servers' counters come last. They are means over five seconds or more, and cannot
 know how long a client waits, so they never show that clients kept their speed, nor the worst that they felt. They can
 only show a stall that the reads have missed, wholly or in part.
+
+A stall of PD's timestamps is kept apart from all these: no transaction can begin then, but a raw client feels nothing.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from statistics import fmean, median
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from .cluster import Cluster, Interval, Workload
 from .reads import ReadRound
@@ -96,6 +99,7 @@ class ReadStats(Struct, frozen=True):
     first_return_s: float  # from the beginning of the longest stretch until the first of its regions served again
     waits: Waits  # at the slowest store
     is_whole: bool  # whether its rounds cover the whole time, so that a stall could not have been missed
+    timestamp_stall: Stall = Stall()  # the time in which PD gave no timestamp; empty too if PD was not asked
 
 
 class ClientStats(Struct, frozen=True):
@@ -125,12 +129,25 @@ class ClientStats(Struct, frozen=True):
         source = self.load if self.load is not None and self.load.is_by_client else self.reads
         return source is not None and source.waits.is_slow(source.waits.latest_ms)
 
+    @property
+    def timestamp_stall(self) -> Stall:
+        """The time in which no transaction could begin, as far as that was measured."""
+        return Stall() if self.reads is None else self.reads.timestamp_stall
+
     def summarize(self, *, is_final: bool = True) -> str:
         """Return the worst that was measured in a few words, which say whose requests those were.
 
         Args:
             is_final: If it is false, a stall that still goes on is given as a lower bound.
         """
+        requests = self._summarize_requests(is_final=is_final)
+        stall = self.timestamp_stall
+        if not stall.has_happened:
+            return requests
+        bound = " or more" if stall.present_s and not is_final else ""
+        return f"no transaction could begin for {format_duration(stall.longest_s)}{bound}, {requests}"
+
+    def _summarize_requests(self, *, is_final: bool) -> str:
         is_growing = not is_final and any(part and part.stall.present_s for part in (self.load, self.reads))
         bound = " or more" if is_growing else ""
         load = self.load
@@ -174,6 +191,14 @@ def measure_present_stall(cluster: Cluster) -> float | None:
     if latest is None:
         return None
     return measure_read_stall(cluster.reads.rounds).present_s if latest.is_stall else 0.0
+
+
+def measure_present_timestamp_stall(cluster: Cluster) -> float | None:
+    """Return for how many seconds PD has given no timestamp; None if that is not measured now."""
+    latest = cluster.reads.find_present_round(cluster.t)
+    if latest is None or latest.timestamp_waited_s is None:
+        return None
+    return measure_timestamp_stall(cluster.reads.rounds).present_s if latest.is_timestamp_stall else 0.0
 
 
 def _build_load_stats(load: Workload, began: float, ended_at: float | None, now: float) -> LoadStats | None:
@@ -343,6 +368,7 @@ def build_read_stats(rounds: Sequence[ReadRound], began: float, ended_at: float 
         first_return_s=_measure_first_return(since),
         waits=_measure_waits(_list_slowest_ms(before), _list_slowest_ms(since)),
         is_whole=longest_gap_s < RECENT_INTERVALS * since[-1].seconds,
+        timestamp_stall=measure_timestamp_stall(since),
     )
 
 
@@ -368,6 +394,13 @@ def measure_read_stall(rounds: Sequence[ReadRound]) -> Stall:
     gaps = [_measure_rounds(list(run)) for is_stall, run in groupby(rounds, lambda each: each.is_stall) if is_stall]
     longest_s = max(lengths)
     return Stall(longest_s, sum(lengths), lengths[-1] if rounds[-1].is_stall else 0.0, min(max(gaps), longest_s))
+
+
+def measure_timestamp_stall(rounds: Sequence[ReadRound]) -> Stall:
+    """Return the time in which PD gave no timestamp. Its outages are counted like those of a read."""
+    if not any(result.is_timestamp_stall for result in rounds):
+        return Stall()
+    return measure_read_stall([replace(result, waited_s=result.timestamp_waited_s or 0.0) for result in rounds])
 
 
 def _measure_rounds(stalled_rounds: Sequence[ReadRound]) -> float:

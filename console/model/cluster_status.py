@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from console.model.fault_catalogue import FAULTS
 
-from .client_stats import build_client_stats
+from .client_stats import build_client_stats, measure_present_timestamp_stall
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
 from .component import SERVER_ROLES, Role
@@ -54,7 +54,7 @@ class Impact(IntEnum):
     UNKNOWN = auto()  # the console cannot observe the cluster
     DEGRADED = auto()  # something is wrong, and no measured client suffers from it
     SLOWED = auto()
-    STALLED = auto()  # or a majority is lost, which stalls every client that comes
+    STALLED = auto()  # or a majority is lost, which stalls every client that comes, or no transaction can begin
     VIOLATED = auto()
 
 
@@ -89,6 +89,7 @@ class ClusterStatus(Struct, frozen=True):
     state: State
     lost: frozenset[str]  # the servers that take no part in their Raft groups
     is_unknown: bool  # the console cannot observe the cluster, so it names no cause and no unhealthy component
+    transaction_state: State | None = None  # None unless PD's timestamps are stalled, which no raw client feels
 
     def raise_severity(self, severity: str) -> str:
         """Return the severity of the gravest open cause, which is never below the state."""
@@ -114,13 +115,16 @@ def build_cluster_status(view: View) -> ClusterStatus:
     unhealthy_components = {} if is_unknown else _find_unhealthy_components(view.cluster, causes)
     series = build_throughput_series(view.cluster, view.incidents)
     client_state = None if is_unknown else _evaluate_clients(view.cluster, series, causes)
-    state = _evaluate_state(view, causes, unhealthy_components, client_state)
+    transaction_state = None if is_unknown else _evaluate_transactions(view.cluster)
+    state = _evaluate_state(view, causes, unhealthy_components, client_state, transaction_state)
     lost_components = frozenset(
         name
         for name, component_status in unhealthy_components.items()
         if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
     )
-    status = ClusterStatus(causes, unhealthy_components, series, client_state, state, lost_components, is_unknown)
+    status = ClusterStatus(
+        causes, unhealthy_components, series, client_state, state, lost_components, is_unknown, transaction_state
+    )
     _LastStatus.built = (view, status)
     return status
 
@@ -211,11 +215,17 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     return None
 
 
+def _evaluate_transactions(cluster: Cluster) -> State | None:
+    stalled_s = measure_present_timestamp_stall(cluster)
+    return State(Impact.STALLED, f"no transaction can begin for {format_duration(stalled_s)}") if stalled_s else None
+
+
 def _evaluate_state(
     view: View,
     causes: Sequence[OpenCause],
     unhealthy_components: Mapping[str, ComponentStatus],
     client_state: State | None,
+    transaction_state: State | None,
 ) -> State:
     """Return the worst that holds."""
     check = view.cluster.consistency
@@ -227,6 +237,8 @@ def _evaluate_state(
         return client_state
     if find_lost_majority(view.cluster) is not None:
         return State(Impact.STALLED, "majority lost")
+    if transaction_state is not None:
+        return transaction_state
     if client_state is not None:
         return client_state
     if words := _describe_unhealthy(view.cluster, unhealthy_components):

@@ -26,11 +26,18 @@ class ReadRound(Struct, frozen=True, omit_defaults=True):
     stalled: tuple[int, ...] = ()  # for each region that no leader serves, the store that led it last
     waited_s: float = 0.0  # for how long the oldest of those reads has been open, in whole rounds
     t: float = 0.0  # the end of the round; the fold takes it from the observation
+    # For how long PD has given no timestamp, in whole rounds; 0 if it gave one in this round, None if not measured.
+    timestamp_waited_s: float | None = None
 
     @property
     def is_stall(self) -> bool:
         """Whether a read has outlasted a whole round after it was repeated. One that is only slow does not."""
         return self.waited_s > self.seconds
+
+    @property
+    def is_timestamp_stall(self) -> bool:
+        """Whether the request for a timestamp has outlasted a whole round after it was repeated."""
+        return self.timestamp_waited_s is not None and self.timestamp_waited_s > self.seconds
 
     @property
     def serving_percent(self) -> float:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from console.boundary.shapes import read_mapping
+from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.crash import CRASH_LOG_KIND
@@ -16,6 +17,7 @@ from console.model.fault import HIDDEN_TITLE, Injection, Outcome
 from console.model.incident import Incident, Vantage
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
 from console.model.private_text import hide_private
+from console.model.reads import READER
 from console.model.session_events import (
     FaultRemoved,
     IncidentChanged,
@@ -70,6 +72,7 @@ class Timeline:
         self._stall_t = 0.0  # of the latest line about a stall
         self._return_line: TimelineEvent | None = None  # about the end of that stall
         self._clients_t = 0.0  # of the latest count of what clients got
+        self._timestamp_stall_s = 0.0  # for how long no transaction has been able to begin
         self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
         self._injection_lines: dict[str, TimelineEvent] = {}  # by injection
         self._client_sign: TimelineEvent | None = None  # the latest line that opened an incident by what clients got
@@ -108,6 +111,8 @@ class Timeline:
             self._add_response(incident)
         if open_incidents or self._loss is not None:
             self._add_client_changes(obs.t, cluster, incidents)
+        if obs.src == READER:
+            self._add_transaction_changes(obs.t, cluster)
         if obs.src in PLATFORM_SOURCES and obs.kind == "event":
             self._add_engine_event(obs.src, cluster)
         elif obs.kind == CRASH_LOG_KIND and "error" in read_mapping(obs.data):
@@ -180,6 +185,16 @@ class Timeline:
                 self._return_line = self.add_event(t, "clients", text, "good")
             else:
                 self.add_event(t, "clients", f"{subject} are at full speed again", "good")
+
+    def _add_transaction_changes(self, t: float, cluster: Cluster) -> None:
+        """Add that PD's timestamps stall, or are back. A stall that is no longer measured gets no line for its end."""
+        before_s = self._timestamp_stall_s
+        stalled_s = measure_present_timestamp_stall(cluster)
+        self._timestamp_stall_s = stalled_s or 0.0
+        if stalled_s and not before_s:
+            self.add_event(t, "clients", "no transaction can begin", "bad")
+        elif stalled_s == 0 and before_s:
+            self.add_event(t, "clients", f"transactions can begin again after {format_duration(before_s)}", "good")
 
     def _add_source_changes(self, t: float, cluster: Cluster) -> None:
         for source in cluster.sources.values():
