@@ -113,8 +113,8 @@ class ReadRounds:
         for read in list(self._open.values()):
             self._request_all(read)
 
-    def end_round(self, seconds: float) -> ReadRound:
-        """Return the result of the round, which has lasted so long."""
+    def end_round(self, seconds: float, timestamp_waited_s: float | None = None) -> ReadRound:
+        """Return the result of the round, which has lasted so long, with the figure of `TimestampRounds`."""
         size = len(self._sample)
         result = ReadRound(
             seconds=seconds,
@@ -122,6 +122,7 @@ class ReadRounds:
             served=tuple(self._served[:size]),
             stalled=tuple(read.region.leader for read in self._open.values()),
             waited_s=self._count_rounds_open() * seconds,
+            timestamp_waited_s=timestamp_waited_s,
         )
         self._served.clear()
         return result

@@ -1,8 +1,10 @@
-"""The reading client: it sends the requests of `read_rounds.py` to the stores, and emits the result of each round."""
+"""The reading client: it sends the requests of `read_rounds.py` and `timestamp_rounds.py`, and emits each round."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Coroutine, Iterable
+from typing import NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -13,17 +15,21 @@ from console.model.consistency import OperationOutcome
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.reads import READER, ROUND_KIND
+from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.pd_client import PdClient
 from console.tikv.raw_client import RawClient
 from console.tikv.region_route import RegionRoute, parse_region
+from console.tikv.timestamp_client import TimestampClient, TimestampRefusedError
 
 from .clock import Clock
 from .read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
 from .supervised_source import Emit, SourceError, run_meanwhile
+from .timestamp_rounds import TimestampAnswer, TimestampRounds
 
 MIN_REAL_ROUND_S = 0.5  # however fast a simulated cluster runs, its responses take real time
 MAX_ROUNDS_UNSERVED = 5  # at the start; reads that have never worked tell nothing about the cluster
 KEY_SUFFIX = b"\0chaos-console"
+OTHER_CLUSTER_REFUSAL = "mismatch cluster id"  # in PD's words
 
 
 def choose_key(region: RegionRoute) -> bytes:
@@ -32,10 +38,18 @@ def choose_key(region: RegionRoute) -> bytes:
     return key if region.holds(key) else region.start
 
 
-class ReadingClient:
-    """Reads from a sample of the regions, and writes nothing."""
+class TimestampAccess(NamedTuple):
+    """The way to PD's timestamps. The two functions are those of `TimestampRounds`."""
 
-    def __init__(self, pd: PdClient, client: RawClient, clock: Clock, emit: Emit) -> None:
+    client: TimestampClient
+    list_members: Callable[[], Iterable[str]]
+    find_leader: Callable[[], str | None]
+
+
+class ReadingClient:
+    """Reads from a sample of the regions, asks PD for timestamps, and writes nothing."""
+
+    def __init__(self, pd: PdClient, client: RawClient, timestamps: TimestampAccess, clock: Clock, emit: Emit) -> None:
         self._pd = pd
         self._client = client
         self._clock = clock
@@ -43,6 +57,9 @@ class ReadingClient:
         self._round_s = max(ROUND_S, MIN_REAL_ROUND_S * clock.speed)
         # Waits are in real time, as those of all probes are.
         self._rounds = ReadRounds(client.list_stores, self._send_request, asyncio.get_running_loop().time)
+        self._timestamp_client = timestamps.client
+        self._timestamps = TimestampRounds(timestamps.list_members, timestamps.find_leader, self._request_timestamp)
+        self._cluster_id = 0  # until PD has told it
         self._requests: set[asyncio.Task[None]] = set()
         self._last_error = ""
         self._next_page = b""  # the first key of the regions that are sampled next
@@ -61,6 +78,7 @@ class ReadingClient:
             for request in self._requests:
                 request.cancel()
             await asyncio.gather(*self._requests, return_exceptions=True)
+            self._timestamp_client.close()
             await self._client.close()
 
     async def _run_rounds(self) -> None:
@@ -68,11 +86,13 @@ class ReadingClient:
         unserved_rounds = 0
         while True:
             self._rounds.begin_round()
+            self._timestamps.begin_round()
             await self._clock.sleep(began + self._round_s / 2 - self._clock.now())
             self._rounds.repeat_open_reads()
+            self._timestamps.repeat_open_request()
             repeated_at = self._clock.now()
             due = await self._clock.sleep_until_due(began, self._round_s)
-            result = self._rounds.end_round(self._round_s)
+            result = self._rounds.end_round(self._round_s, self._timestamps.end_round(self._round_s))
             # If the console itself was late, the stores had too little time, or their responses have not been read yet.
             lateness_s = max(repeated_at - began - self._round_s / 2, self._clock.now() - due)
             if not self._rounds.has_served:
@@ -84,7 +104,13 @@ class ReadingClient:
             began = due
 
     def _send_request(self, request: ReadRequest) -> None:
-        task = asyncio.create_task(self._exchange(request))
+        self._start_exchange(self._exchange(request))
+
+    def _request_timestamp(self, member: str) -> None:
+        self._start_exchange(self._exchange_timestamp(member))
+
+    def _start_exchange(self, exchange: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(exchange)
         self._requests.add(task)
         task.add_done_callback(self._requests.discard)
 
@@ -92,6 +118,20 @@ class ReadingClient:
         result = await self._client.touch(request.key, request.store)
         self._last_error = result.error or self._last_error
         self._rounds.take_answer(request, is_served=result.outcome is OperationOutcome.DONE)
+
+    async def _exchange_timestamp(self, member: str) -> None:
+        try:
+            self._cluster_id = self._cluster_id or int(await request_cluster_id(self._pd))
+            await self._timestamp_client.fetch_timestamp(member, self._cluster_id)
+        except TimestampRefusedError as error:
+            answer = TimestampAnswer.REFUSED
+            if OTHER_CLUSTER_REFUSAL in str(error):
+                self._cluster_id = 0  # a new cluster has taken the addresses
+        except PlatformError:
+            answer = TimestampAnswer.MISSING
+        else:
+            answer = TimestampAnswer.GIVEN
+        self._timestamps.take_answer(member, answer)
 
     async def _keep_sampling(self) -> None:
         """Follow splits and merges. The sample stays while a read waits, and while PD is away."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from console.faults.guard import describe_forbidden
 from console.faults.scratch.record import read_record
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from console.tikv.grpc_channel import Endpoint
 
 PERMISSION_PERIOD_S = 2.0
+HTTP_PORT = 80
+HTTPS_PORT = 443
 TURNED_OFF = "they are turned off; `:reads on` starts them"
 LAB_RENEWED = "the scratch lab is being made anew"
 NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating region; `:reads on` starts them"
@@ -87,15 +90,38 @@ class ReadingSupervisor:
         # gRPC takes a tenth of a second to load, for which the probes must not wait.
         await asyncio.to_thread(importlib.import_module, "console.observe.reading_client")
         from console.faults.lab import build_tls
-        from console.observe.reading_client import ReadingClient
+        from console.observe.reading_client import ReadingClient, TimestampAccess
         from console.tikv.raw_client import RawClient
+        from console.tikv.timestamp_client import TimestampClient
 
         resources = self._resources
         load_tls = build_tls if resources.actor is None else resources.actor.lab.load_tls
-        client = RawClient(self._sources.pd, self._find_endpoint, load_tls(resources.settings))
-        await ReadingClient(self._sources.pd, client, resources.clock, self._feed).run(self._list_up_stores())
+        tls = load_tls(resources.settings)
+        pd = self._sources.pd
+        client = RawClient(pd, self._find_store_endpoint, tls)
+        timestamps = TimestampAccess(
+            TimestampClient(self._find_member_endpoint, tls),
+            list_members=lambda: list(self._sources.directory.pd_urls),
+            find_leader=lambda: resources.pipeline.cluster.leader,
+        )
+        await ReadingClient(pd, client, timestamps, resources.clock, self._feed).run(self._list_up_stores())
 
-    async def _find_endpoint(self, store_id: int) -> Endpoint:
+    async def _find_member_endpoint(self, member: str) -> Endpoint:
+        """Return where a PD member is reached: through its platform, or without one at the port of its HTTP API."""
+        from console.faults.server_endpoint import open_member_endpoint
+        from console.tikv.grpc_channel import Endpoint
+
+        directory = self._sources.directory
+        instance = directory.instances.get(member)
+        if (actor := self._resources.actor) is not None and instance is not None:
+            return await open_member_endpoint(actor.lab, member)
+        url = urlsplit(directory.pd_urls.get(member, ""))
+        if not url.hostname:
+            raise PlatformError(f"the address of {member} is not known")
+        port = url.port or (HTTPS_PORT if url.scheme == "https" else HTTP_PORT)
+        return Endpoint(member, url.hostname, port, () if instance is None else instance.addresses)
+
+    async def _find_store_endpoint(self, store_id: int) -> Endpoint:
         """Return where a store is reached: through its platform, or without one at the address that it advertises."""
         from console.faults.server_endpoint import open_store_endpoint
         from console.tikv.grpc_channel import Endpoint

@@ -177,6 +177,14 @@ class VirtualClient:
 
         self._request_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
 
+    def request_timestamp(self, member: PdMember, deadline_s: float, on_end: OutcomeHandler) -> None:
+        """Ask a PD member for a timestamp. The outcome has the status 200 if it gave one, and 503 if it refused."""
+
+        async def answer() -> WireResponse:
+            return WireResponse(503 if self.world.pd.timestamps.allocate(member) is None else 200, b"")
+
+        self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
+
     def _request_container(
         self,
         container: SimContainer,

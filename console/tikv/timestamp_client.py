@@ -28,6 +28,10 @@ _MESSAGES = build_messages(
 )
 
 
+class TimestampRefusedError(PlatformError):
+    """A member has answered, but without a timestamp."""
+
+
 def convert_to_wall(timestamp: int) -> float:
     """Return the time in a timestamp, in Unix seconds."""
     return (timestamp >> LOGICAL_BITS) / 1000
@@ -47,7 +51,7 @@ class TimestampClient:
         self._channels: dict[str, Channel] = {}
 
     async def fetch_timestamp(self, member: str, cluster_id: int) -> int:
-        """Return a new timestamp of this member. Raises PlatformError, as when the member does not lead."""
+        """Return a new timestamp of this member. Raises PlatformError; TimestampRefusedError if it does not lead."""
         request = _MESSAGES["TsoRequest"](header={"cluster_id": cluster_id}, count=1)
         try:
             async with asyncio.timeout(DEADLINE_S):
@@ -57,12 +61,14 @@ class TimestampClient:
                     self._channels[member], "/pdpb.PD/Tso", type(request), _MESSAGES["TsoResponse"]
                 )
                 responses = await call([request])
+        except GRPCError as error:
+            raise TimestampRefusedError(f"{member}: {describe_call_error(error)}") from error
         except CALL_ERRORS as error:
-            if not isinstance(error, GRPCError) and member in self._channels:
+            if member in self._channels:
                 self._channels.pop(member).close()  # The member may come back at another port.
             raise PlatformError(f"{member}: {describe_call_error(error)}") from error
         if not responses or responses[0].header.error.type or not responses[0].HasField("timestamp"):
-            raise PlatformError(f"{member}: its answer has no timestamp")
+            raise TimestampRefusedError(f"{member}: its answer has no timestamp")
         timestamp = responses[0].timestamp
         return int((timestamp.physical << LOGICAL_BITS) + timestamp.logical)
 

@@ -9,12 +9,15 @@ import msgspec
 
 from console.model.reads import READER, ROUND_KIND
 from console.observe.read_rounds import ROUND_S, SAMPLE_PERIOD_S, ReadRequest, ReadRounds, choose_sample
+from console.observe.timestamp_rounds import TimestampAnswer, TimestampRounds
 from console.sim.physics.store.raw_data import RawRequest
 from console.sim.physics.store.region import Region
 from console.sim.physics.world import World
 from console.sim.virtual_client import Outcome, VirtualClient
 
 DEADLINE_S = 2.0  # of one request, as in `tikv/raw_client.py`, which would load gRPC
+TIMESTAMP_DEADLINE_S = 3.0  # as in `tikv/timestamp_client.py`
+_ANSWER_BY_STATUS = {200: TimestampAnswer.GIVEN, 503: TimestampAnswer.REFUSED}
 
 
 class _ReadingClient(VirtualClient):
@@ -33,6 +36,9 @@ class SimReader:
         self._client = _ReadingClient(world, name="reader")
         self._rounds = ReadRounds(self._list_voters, self._send_request, lambda: world.now)
         self._regions: dict[bytes, Region] = {}
+        self._timestamp_client = _ReadingClient(world, name="timestamp reader")  # its draws leave the reads' alone
+        # Every simulated member is in reach, so it does not matter which of them leads.
+        self._timestamps = TimestampRounds(lambda: world.pd.members, lambda: None, self._request_timestamp)
 
     def start(self) -> None:
         """Begin to read."""
@@ -47,11 +53,16 @@ class SimReader:
 
     def _begin_round(self) -> None:
         self._rounds.begin_round()
-        self._world.kernel.call_later(ROUND_S / 2, self._rounds.repeat_open_reads)
+        self._timestamps.begin_round()
+        self._world.kernel.call_later(ROUND_S / 2, self._repeat_open_requests)
         self._world.kernel.call_later(ROUND_S, self._end_round)
 
+    def _repeat_open_requests(self) -> None:
+        self._rounds.repeat_open_reads()
+        self._timestamps.repeat_open_request()
+
     def _end_round(self) -> None:
-        result = self._rounds.end_round(ROUND_S)
+        result = self._rounds.end_round(ROUND_S, self._timestamps.end_round(ROUND_S))
         if self._rounds.has_served:
             self._emit(READER, ROUND_KIND, msgspec.to_builtins(result))
         self._begin_round()
@@ -78,3 +89,10 @@ class SimReader:
             is_load=False,
         )
         self._client.send_raw(self._world.stores[request.store], raw_request, DEADLINE_S, take_outcome)
+
+    def _request_timestamp(self, member: str) -> None:
+        def take_outcome(outcome: Outcome) -> None:
+            answer = _ANSWER_BY_STATUS.get(outcome.get("status", 0), TimestampAnswer.MISSING)
+            self._timestamps.take_answer(member, answer)
+
+        self._timestamp_client.request_timestamp(self._world.pd.members[member], TIMESTAMP_DEADLINE_S, take_outcome)

@@ -1,0 +1,93 @@
+"""Test the requests for timestamps against PD members that answer as a test tells them to."""
+
+from __future__ import annotations
+
+from console.observe.timestamp_rounds import UNMEASURED_PERIOD_ROUNDS, TimestampAnswer, TimestampRounds
+
+MEMBERS = ["pd0", "pd1", "pd2"]
+
+
+class Members:
+    """PD members that answer at once, fail at once, or leave a request open."""
+
+    def __init__(self) -> None:
+        self.leader = "pd0"
+        self.frozen: set[str] = set()
+        self.unreachable: set[str] = set()
+        self.sent: list[str] = []
+        self._open: list[str] = []
+        self.rounds = TimestampRounds(lambda: MEMBERS, lambda: self.leader, self._send)
+
+    def play(self, count: int) -> list[float | None]:
+        self.sent.clear()
+        return [self._play_round() for _ in range(count)]
+
+    def _play_round(self) -> float | None:
+        self.rounds.begin_round()
+        self._answer()
+        self.rounds.repeat_open_request()
+        self._answer()
+        return self.rounds.end_round(1.0)
+
+    def _send(self, member: str) -> None:
+        self.sent.append(member)
+        self._open.append(member)
+
+    def _answer(self) -> None:
+        while member := next((member for member in self._open if member not in self.frozen), None):
+            self._open.remove(member)
+            answer = TimestampAnswer.GIVEN if member == self.leader else TimestampAnswer.REFUSED
+            self.rounds.take_answer(member, TimestampAnswer.MISSING if member in self.unreachable else answer)
+
+
+def test_a_calm_round_asks_only_the_leader() -> None:
+    members = Members()
+    assert members.play(1) == [0.0]
+    assert members.play(3) == [0.0] * 3
+    assert members.sent == ["pd0"] * 3
+
+
+def test_a_frozen_leader_has_one_open_request_and_delays_no_other_member() -> None:
+    members = Members()
+    members.play(1)
+    members.frozen = {"pd0"}
+    assert members.play(3) == [1.0, 2.0, 3.0]
+    assert members.sent == ["pd0", *["pd1", "pd2"] * 3]
+    members.leader = "pd2"
+    assert members.play(1) == [0.0]
+    assert members.play(1) == [0.0]
+    assert members.sent == ["pd2"]
+
+
+def test_a_moved_leader_is_found_within_the_round() -> None:
+    members = Members()
+    members.play(1)
+    members.leader = "pd1"
+    assert members.play(2) == [0.0, 0.0]
+
+
+def test_failures_are_repeated_only_twice_in_a_round() -> None:
+    members = Members()
+    members.play(1)
+    members.unreachable = {"pd0"}
+    assert members.play(1) == [1.0]
+    assert members.sent == ["pd0", *MEMBERS, *MEMBERS]
+
+
+def test_timestamps_that_never_worked_are_not_measured_and_seldom_asked_for() -> None:
+    members = Members()
+    members.unreachable = set(MEMBERS)
+    assert set(members.play(UNMEASURED_PERIOD_ROUNDS)) == {None}
+    assert members.sent == MEMBERS
+    members.unreachable.clear()
+    assert members.play(1) == [0.0]
+
+
+def test_a_leader_that_was_never_in_reach_is_no_stall() -> None:
+    members = Members()
+    members.unreachable = {"pd2"}
+    members.play(1)
+    members.leader = "pd2"
+    assert set(members.play(2 * UNMEASURED_PERIOD_ROUNDS)) == {None}
+    members.leader = "pd1"
+    assert members.play(1) == [0.0]
