@@ -21,7 +21,7 @@ from itertools import pairwise
 from msgspec import Struct
 
 from console.model.component_status import Links, LinkState
-from console.ui.styled_text import Line, Span, clip, cut, measure_width, wrap
+from console.ui.styled_text import Line, Span, clip, measure_width, wrap
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
 from .cell_grid import CELL_SIZES, draw_cells, fit_grid
@@ -137,10 +137,11 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
         )
     _draw_tier(canvas, content, upper, plan, pd_bus, (Links.PD, Links.CLIENTS))
     room = canvas.columns - RING_COLUMNS - (RAIL_COLUMNS if lower else 0)
-    servers = join_labels(content.servers, room - measure_width(content.clients) - 3, (" ", "t"))
+    clients = content.fit_clients(room)
+    servers = join_labels(content.servers, room - measure_width(clients) - 3, (" ", "t"))
     if servers:
         servers.append(("", ((" ─ ", LINE_STYLE),)))
-    _write_centred(canvas, middle, clients_row, [*servers, ("", cut(content.clients, room))])
+    _write_centred(canvas, middle, clients_row, [*servers, ("", clients)])
 
 
 def _draw_tier(

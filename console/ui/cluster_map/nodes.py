@@ -24,7 +24,7 @@ from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
-from console.ui.styled_text import Line, Span, clean_text, join_parts, line, measure_width
+from console.ui.styled_text import Line, Span, clean_text, cut, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 
 from .canvas import INJECTED_MARK
@@ -96,9 +96,13 @@ class MapContent(Struct, frozen=True):
     members: tuple[Label, ...]
     nodes: tuple[Node, ...]
     servers: tuple[Label, ...]  # those of the plain roles, such as TiDB
-    clients: Line
+    clients: tuple[Line, ...]  # its forms, the longest first
     injected_cuts: frozenset[frozenset[str]]  # the pairs of stores between which a cut was injected
     leaderless: int | None  # regions; None without a present list of all of them
+
+    def fit_clients(self, width: int) -> Line:
+        """Return the longest form of the clients' line that fits; the last one is cut if none does."""
+        return next((form for form in self.clients if measure_width(form) <= width), cut(self.clients[-1], width))
 
     def is_cut_injected(self, left: Node, right: Node) -> bool:
         """Return whether a cut was injected between two nodes."""
@@ -283,7 +287,7 @@ class MapReader:
         is_injected = not self._injected.isdisjoint(names)
         return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)
 
-    def _describe_clients(self) -> Line:
+    def _describe_clients(self) -> tuple[Line, ...]:
         loads = list_components(self._cluster, Role.LOAD)
         mark = INJECTED_MARK if self._injected.intersection(loads) else ""
         head = line(("clients", "selected" if self._selected in loads else "strong"), mark)
@@ -293,7 +297,13 @@ class MapReader:
         words = (
             _describe_service(self._view, self._status) if component_status is None else _name_status(component_status)
         )
-        return join_parts([head, line(words)], 1000, (": ", "dim"))
+        clients = join_parts([head, line(words)], 1000, (": ", "dim"))
+        transactions = self._status.transaction_state
+        if transactions is None:
+            return (clients,)
+        stall = (transactions.summary, IMPACT_TONES[transactions.impact])
+        brief_form = line(*head, (": ", "dim"), stall) if self._status.client_state is None else clients
+        return line(*clients, (" · ", "dim"), stall), brief_form
 
 
 def _describe_leaders(count: int | None) -> str:

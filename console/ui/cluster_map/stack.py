@@ -9,7 +9,7 @@ PD ● pd0 ★ pd1 ● pd2            peers
 from __future__ import annotations
 
 from console.model.component_status import Links
-from console.ui.styled_text import clip, cut, measure_width
+from console.ui.styled_text import clip, measure_width
 
 from .canvas import LINE_STYLE, Canvas
 from .nodes import MapContent, Node, join_labels
@@ -54,7 +54,7 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
         for link, x in ((Links.PD, left + 1), (Links.PEERS, right - 3), (Links.CLIENTS, right - 1)):
             canvas.mark_link(x, y, node.get_link_state(link))
     y = top + height
-    clients = cut(content.clients, width - 2)
+    clients = content.fit_clients(width - 2)
     canvas.write(right - 1 - measure_width(clients), y, *clients, (" ┘", LINE_STYLE))
     x = left
     for name, text in join_labels(content.servers, width - measure_width(clients) - 3, (" ", "t")):

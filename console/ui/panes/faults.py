@@ -57,6 +57,7 @@ _BRIEF_WORDS = {
     "clients kept their speed": "full speed",
     "clients slowed": "slowed",
     "own reads": "reads",
+    "no transaction could begin for": "no transactions",
 }
 KIND_WIDTH = 18
 TIME_LEFT_WIDTH = 12

@@ -1,0 +1,86 @@
+"""Test what is measured and said while PD gives no timestamps, apart from the reads."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+import pytest
+
+from console.diagnose.client_words import describe_client_stats
+from console.model.client_stats import build_client_stats, measure_present_stall, measure_present_timestamp_stall
+from console.model.cluster_status import build_cluster_status
+from console.model.observation import Observation, is_urgent
+from console.model.reads import READER
+from console.session.timeline import Timeline
+from console.ui.closing_card import ClosingCard
+from tests.ui.playing import play
+from tests.ui.test_map import read_map
+
+from .test_client_stats import build_stall, fold_rounds
+
+
+def build_rounds(until: int, stalled: range = range(0)) -> dict[int, dict]:
+    return {t: {"timestamp_waited_s": t - stalled.start + 1 if t in stalled else 0} for t in range(1, until + 1)}
+
+
+def test_a_present_stall_is_told_apart_from_the_reads() -> None:
+    cluster = fold_rounds(build_rounds(20, range(15, 21)))
+    stats = build_client_stats(cluster, 10.0, None)
+    assert (measure_present_timestamp_stall(cluster), measure_present_stall(cluster), stats.stalled_s) == (6, 0, 0)
+    assert stats.summarize(is_final=False) == "no transaction could begin for 6 s or more, own reads did not stall"
+    assert describe_client_stats(stats, is_open=True).startswith(
+        "No transaction can begin: PD has given no timestamp for 6 s. The console's own reads are served."
+    )
+
+
+def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
+    rounds = build_rounds(40, range(15, 29))
+    rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
+    stats = build_client_stats(fold_rounds(rounds), 10.0, 35.0)
+    assert stats.summarize() == "no transaction could begin for 14 s, own reads stalled 4 s"
+    assert describe_client_stats(stats, is_open=False).startswith(
+        "No transaction could begin for 14 s: PD gave no timestamp. The console's own reads stalled for 4 s"
+    )
+
+
+def test_one_slow_timestamp_is_no_stall() -> None:
+    stats = build_client_stats(fold_rounds(build_rounds(40, range(15, 16))), 10.0, 35.0)
+    assert stats.summarize() == "own reads did not stall"
+
+
+def test_a_round_without_the_figure_measures_no_timestamps() -> None:
+    assert measure_present_timestamp_stall(fold_rounds({1: {}})) is None
+
+
+@pytest.mark.parametrize("figure", [-1, math.inf, math.nan, "long"])
+def test_a_round_with_an_impossible_figure_is_left_out(figure: object) -> None:
+    assert not fold_rounds({1: {"timestamp_waited_s": figure}}).reads.rounds
+
+
+def test_only_a_wait_for_a_timestamp_is_urgent() -> None:
+    rounds = [Observation(1, READER, "round", {"timestamp_waited_s": waited_s}) for waited_s in (0.0, 1.0)]
+    assert [is_urgent(obs) for obs in rounds] == [False, True]
+
+
+def test_the_timeline_does_not_end_a_stall_that_is_no_longer_measured() -> None:
+    rounds = build_rounds(8, range(5, 9)) | {9: {}}
+    timeline = Timeline()
+    for t in rounds:
+        timeline.observe(Observation(t, READER, "round", {}), fold_rounds({n: rounds[n] for n in range(1, t + 1)}))
+    assert [event.text for event in timeline.events] == ["no transaction can begin"]
+
+
+@pytest.mark.thorough
+async def test_a_frozen_pd_leader_stalls_transactions_and_no_raw_client() -> None:
+    leader = (await asyncio.to_thread(play, 1))[-1].cluster.leader
+    views = await asyncio.to_thread(play, f"pause {leader}", 20, "revert", 8)
+    stalled_view = next(view for view in views if measure_present_timestamp_stall(view.cluster) == 6)
+    status = build_cluster_status(stalled_view)
+    assert (status.state.summary, status.client_state) == ("no transaction can begin for 6 s", None)
+    assert "clients: no transaction can begin for 6 s" in await read_map(stalled_view, (80, 24))
+    assert "clients: served · no transaction can begin for 6 s" in await read_map(stalled_view, (120, 40))
+    begin, end = (event.text for event in views[-1].timeline if event.source == "clients")
+    assert begin == "no transaction can begin"
+    length = end.removeprefix("transactions can begin again after ")
+    assert f"no transaction could begin for {length}" in ClosingCard(views[-1]).format_text()
