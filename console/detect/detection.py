@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from console.boundary.shapes import read_list
 from console.cluster import fold
 from console.model.cluster import Cluster
 from console.model.crash import CRASH_LOG_KIND
@@ -94,8 +95,9 @@ def _reduce_row(row: Mapping[str, Any]) -> dict[str, Any]:
     addresses = row.get("addresses")
     if isinstance(addresses, list):
         # Addresses tell which store of PD it is. An IP address of its own ends with its network, and would show a cut.
-        is_on_host = row.get("networks") == ["host"]
-        kept_fields["addresses"] = [a for a in addresses if is_on_host or not is_ip_address(get_host(str(a)))]
+        # An advertised one comes from the command line, and stays.
+        lasting_ips = addresses if row.get("networks") == ["host"] else read_list(row.get("advertised_ips"))
+        kept_fields["addresses"] = [a for a in addresses if a in lasting_ips or not is_ip_address(get_host(str(a)))]
     return {**kept_fields, "state": "running" if state in _RUNNING_STATES else state}
 
 

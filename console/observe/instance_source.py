@@ -9,6 +9,8 @@ from msgspec import Struct
 
 from console.model.crash import LoggedEnd
 from console.model.observation import FORGOTTEN_KIND, NOTES_KIND, PLATFORM, Observation, build_instance_event
+from console.tikv.address import get_host, is_ip_address
+from console.tikv.command_line import list_advertised_addresses
 
 from .addresses import ComponentAddresses
 from .clock import Clock
@@ -84,6 +86,8 @@ def build_row(f: InstanceFacts) -> dict[str, Any]:
     row |= {name: text for name, text in texts.items() if text}
     if f.unhealthy:
         row["unhealthy"] = True
+    if advertised_ips := [a for a in list_advertised_addresses(f.command) if is_ip_address(get_host(a))]:
+        row["advertised_ips"] = advertised_ips[:MAX_ADDRESSES]  # with their ports
     return row
 
 

@@ -16,8 +16,11 @@ from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import read_record
 from console.model.scratch import ScratchSpec
+from console.platforms.docker.faults.network import Partition
+from console.platforms.docker.lab import DockerLab
 from console.session import scratch_labs
 from console.settings import Settings
+from console.tikv.address import resolve_component
 
 from . import images
 from .conftest import ENGINE_URL, explain_no_standins
@@ -53,11 +56,33 @@ async def be_ready(*_: object) -> None:
     """The scripts have no ports."""
 
 
+async def check_fixed_address(lab: DockerLab, address: str) -> None:
+    """The store is known by its address through a kill and a partition, and has it again after a revert or a repair."""
+    store = (await lab.list_instances())[-1]
+    partition = Partition()
+    undo = await partition.plan(lab, store, InjectionSpec("test", {}, 60))
+    await lab.engine.kill(store.id)
+    assert resolve_component(address, await lab.list_instances()) == "tikv0"
+    await lab.engine.start(store.id)
+    await partition.apply(lab, undo)
+    assert resolve_component(f"{address}:20160", await lab.list_instances()) == "tikv0"
+    await lab.repair_instance("connect", (await lab.list_instances())[-1])
+    assert (await lab.list_instances())[-1].own_addresses == (address,)
+    await partition.apply(lab, undo)
+    await partition.revert(lab, undo)
+    await lab.engine.restart(store.id, 0)
+    store = (await lab.list_instances())[-1]
+    assert store.own_addresses == (address,)
+    assert "tikv0" in store.networks[lab.project]["Aliases"]
+
+
 async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "advance_lab", be_ready)
     record = await scratch_labs.start_lab(lifecycle.ScratchRequest(ScratchSpec(1), "docker"), print, 60)
     lab = load_platform("docker").open_lab(record.name, record.address, record.name, Settings())
     try:
+        addresses = [container.own_addresses for container in await lab.list_instances()]
+        await check_fixed_address(lab, addresses[-1][0])
         volume = run_docker("inspect", "-f", "{{(index .Mounts 0).Name}}", record.instances[-1])
         for kind in DESTRUCTIVE_KINDS:
             store = (await lab.list_instances())[-1]
@@ -67,8 +92,10 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         assert "64 bytes of raft-engine/1.raftlog" in effect
         await kind.revert(lab, undo)
         fresh = read_record(record.name)
+        assert fresh is not None
         assert "the log is damaged" in read_destroyed_logs(fresh)["tikv0"]
         assert {c.id for c in await lab.list_instances()} == set(fresh.instances) - set(record.instances)
+        assert [container.own_addresses for container in await lab.list_instances()] == addresses
     finally:
         await lab.disconnect()
         await scratch_labs.remove_lab(record.name)

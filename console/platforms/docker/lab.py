@@ -19,12 +19,14 @@ from console.model.finite_number import parse_int
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import SourceSink
 from console.settings import Settings
+from console.tikv.address import name_by_address
 from console.tikv.tls import NO_TLS, TlsAccess
 
 from . import crash_log
 from .engine import Engine, EngineEndpoint, EngineError, parse_container
 from .engine.endpoint import format_addresses
 from .engine.project import ComponentMap, ComposeProject
+from .fixed_addresses import find_own_address
 from .source import DockerSource
 
 CLOCK_CACHE_S = 60.0
@@ -113,7 +115,7 @@ class DockerLab(Lab):
         for engine in self.compose.engines.values():
             for row in await engine.list_containers({ADDRESS_LABEL: address, LAB_LABEL: self.id}):
                 if (facts := await self.compose.inspect_container(str(row["Id"]), engine)) is not None:
-                    return replace(facts, service=address.partition(":")[0])
+                    return replace(facts, service=name_by_address(address))
         return None
 
     async def count_cores(self) -> int | None:
@@ -145,11 +147,12 @@ class DockerLab(Lab):
         return await super().repair_instance(repair, container)
 
     async def _connect_container(self, engine: Engine, container: InstanceFacts) -> str:
-        """Attach a container to every network of the others, under its own name."""
+        """Attach a container to every network of the others, under its own name and at its fixed address."""
         neighbours = [c for c in await self.list_instances() if c.id != container.id and c.host == container.host]
         missing = sorted({n for c in neighbours for n in c.networks} - set(container.networks))
         for network in missing:
-            await engine.connect(network, container.id, aliases=[container.service])
+            address = await find_own_address(engine, network, container)
+            await engine.connect(network, container.id, aliases=[container.service], ipv4_address=address)
         message = f"it is on {', '.join(missing)} again" if missing else "it is on every network of the others already"
         return f"connect {container.service}: {message}"
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
-from collections.abc import AsyncIterator
+import re
+from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -22,8 +24,10 @@ from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
 from .engine.project import inspect_container
 from .faults.helper import HelperSpec, run_once
+from .fixed_addresses import provide_network
 from .lab import ADDRESS_LABEL, DockerLab
 
+LOG = logging.getLogger(__name__)
 DEFAULT_TAG = "v8.5.5"  # as in the shipped lab
 ENGINE_DEADLINE_S = 20.0  # an engine that starts or removes a whole lab is busy
 MEMBER_MEMORY_BYTES = 1 << 30
@@ -35,10 +39,15 @@ FULL_FOLDER = "/full"
 _START = f"""set -e; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
 mkdir -p "$DATA"; printf %s "$CONFIG" >{VOLUME}/config.toml; exec "$@"
 """
+# An engine that cannot give a container a fixed address says so with one of these words.
+_ADDRESS_REFUSAL = re.compile(r"\b(ip|ipv4|ipam|subnets?)\b", re.IGNORECASE)
 
 
 class DockerScratchHost(ScratchHost):
-    """Scratch labs with a network of their own, and a nameless volume for each server."""
+    """Scratch labs with a network of their own, and a nameless volume for each server.
+
+    The servers advertise fixed IP addresses to clients, or their names where the network or the engine has none.
+    """
 
     async def choose_place(self, name: str, spec: ScratchSpec, folder: str) -> ScratchPlace:
         images = {kind: _choose_image(kind, spec) for kind in ("pd", "tikv")}
@@ -54,20 +63,20 @@ class DockerScratchHost(ScratchHost):
             raise PlatformError(f"Docker cannot run it ({error})") from error
 
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
-        ids = []
         async with _open_engine(record.address) as engine:
-            await engine.create_network(record.name)
-            for server in record.spec.server_names:
-                image = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
-                name = _name_container(record, server)
-                ids.append(await engine.create(name, image, _build_command(server), _build_body(record, server)))
-            await asyncio.gather(*map(engine.start, ids))
-        return tuple(ids)
+            addresses = dict(zip(record.spec.server_names, await provide_network(engine, record.name), strict=False))
+            try:
+                return await _start_containers(engine, record, addresses)
+            except EngineError as error:
+                if not addresses or error.retryable or not _ADDRESS_REFUSAL.search(str(error)):
+                    raise
+                LOG.warning("the servers of %s advertise their names, not fixed addresses: %s", record.name, error)
+            await _remove_containers(engine, record)
+            return await _start_containers(engine, record, {})
 
     async def destroy_servers(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:
-            ids = await _list_own_containers(engine, record)
-            await asyncio.gather(*(engine.remove(container, with_volumes=True) for container in ids))
+            await _remove_containers(engine, record)
 
     async def forget_lab(self, record: ScratchRecord) -> None:
         async with _open_engine(record.address) as engine:
@@ -118,6 +127,29 @@ async def _open_engine(address: str) -> AsyncIterator[Engine]:
         await engine.close()
 
 
+async def _start_containers(engine: Engine, record: ScratchRecord, addresses: Mapping[str, str]) -> tuple[str, ...]:
+    """Create and start all servers, and return their ids.
+
+    Args:
+        addresses: The fixed address of each server; empty for a lab that advertises names.
+    """
+    ids = []
+    for server in record.spec.server_names:
+        image = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
+        body = _build_body(record, server, addresses.get(server))
+        ids.append(await engine.create(_name_container(record, server), image, _build_command(server, addresses), body))
+    # All starts end before a failure is raised, so that none overlaps the removal of its container.
+    for failure in await asyncio.gather(*map(engine.start, ids), return_exceptions=True):
+        if failure is not None:
+            raise failure
+    return tuple(ids)
+
+
+async def _remove_containers(engine: Engine, record: ScratchRecord) -> None:
+    ids = await _list_own_containers(engine, record)
+    await asyncio.gather(*(engine.remove(container, with_volumes=True) for container in ids))
+
+
 async def _list_own_containers(engine: Engine, record: ScratchRecord) -> set[str]:
     """Return the ids of a lab's servers, and of the stores that `scale-out` has added on its network."""
     ids = set(record.instances)
@@ -146,14 +178,15 @@ def _map_ids(record: ScratchRecord) -> dict[str, str]:
     return dict(zip(record.spec.server_names, record.instances, strict=False))
 
 
-def _build_command(server: str) -> list[str]:
+def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
+    host = addresses.get(server, server)
     files = [f"--config={VOLUME}/config.toml", f"--data-dir={VOLUME}/{server}"]
     if server in MEMBER_NAMES:
         return [
             "/pd-server",
             f"--name={server}",
             "--client-urls=http://0.0.0.0:2379",
-            f"--advertise-client-urls=http://{server}:2379",
+            f"--advertise-client-urls=http://{host}:2379",
             "--peer-urls=http://0.0.0.0:2380",
             f"--advertise-peer-urls=http://{server}:2380",
             "--initial-cluster=" + ",".join(f"{name}=http://{name}:2380" for name in MEMBER_NAMES),
@@ -162,15 +195,18 @@ def _build_command(server: str) -> list[str]:
     return [
         "/tikv-server",
         "--addr=0.0.0.0:20160",
-        f"--advertise-addr={server}:20160",
+        f"--advertise-addr={host}:20160",
         "--status-addr=0.0.0.0:20180",
-        f"--advertise-status-addr={server}:20180",
-        "--pd-endpoints=" + ",".join(f"{name}:2379" for name in MEMBER_NAMES),
+        f"--advertise-status-addr={host}:20180",
+        "--pd-endpoints=" + ",".join(f"{addresses.get(name, name)}:2379" for name in MEMBER_NAMES),
         *files,
     ]
 
 
-def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
+def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict[str, Any]:
+    endpoint: dict[str, Any] = {"Aliases": [server]}
+    if address:
+        endpoint["IPAMConfig"] = {"IPv4Address": address}
     ports = record.ports[server]
     published_ports = {"20160/tcp": ports.client, "20180/tcp": ports.second}
     memory = STORE_MEMORY_BYTES
@@ -183,7 +219,7 @@ def _build_body(record: ScratchRecord, server: str) -> dict[str, Any]:
         "Labels": {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"},
         "ExposedPorts": {port: {} for port in published_ports},
         "Volumes": {VOLUME: {}},
-        "NetworkingConfig": {"EndpointsConfig": {record.name: {"Aliases": [server]}}},
+        "NetworkingConfig": {"EndpointsConfig": {record.name: endpoint}},
         "HostConfig": {
             "NetworkMode": record.name,
             "PortBindings": {

@@ -502,14 +502,18 @@ class Engine:
 
         await self._call(f"pull {image}", work, deadline_s=BUILD_TIMEOUT_S)
 
-    async def create_network(self, name: str) -> None:
-        """Create a bridge network, unless one has that name."""
+    async def create_network(self, name: str, **how: Any) -> None:
+        """Create a bridge network, unless one has that name.
+
+        Args:
+            how: ipam, labels.
+        """
         try:
             await self.inspect_network(name)
         except EngineError as error:
             if not error.missing:
                 raise
-            await self._call(f"create the network {name}", lambda api: api.create_network(name), urgent=True)
+            await self._call(f"create the network {name}", lambda api: api.create_network(name, **how), urgent=True)
 
     async def remove_network(self, name: str) -> None:
         """Remove a network; a missing one is no error."""

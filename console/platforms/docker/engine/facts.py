@@ -132,12 +132,18 @@ def _list_addresses(
     hosts = {"127.0.0.1", "localhost"}
     for network in networks.values():
         all_names += [str(a) for key in ("Aliases", "DNSNames") for a in read_list(network.get(key))]
-        all_names += [_parse_ip(network.get(key)) for key in ("IPAddress", "GlobalIPv6Address")]
+        all_names += [read_ipv4_address(network), _parse_ip(network.get("GlobalIPv6Address"))]
         if gateway := _parse_ip(network.get("Gateway")):
             hosts.add(gateway)
     for host, port in published.values():
         all_names += [join_address(h, port) for h in sorted({host, *hosts})]
     return tuple(dict.fromkeys(a for a in (*all_names, *list_advertised_addresses(command)) if a))
+
+
+def read_ipv4_address(endpoint: Mapping[str, Any]) -> str:
+    """Return a container's address on one network. A stopped container has only its fixed one, or none."""
+    fixed_address = read_mapping(endpoint.get("IPAMConfig")).get("IPv4Address")
+    return _parse_ip(endpoint.get("IPAddress")) or _parse_ip(fixed_address)
 
 
 def _parse_ip(value: Any) -> str:

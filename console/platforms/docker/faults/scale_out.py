@@ -17,10 +17,11 @@ from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
-from console.tikv.address import STORE_PORT
+from console.tikv.address import STORE_PORT, get_host
 from console.tikv.command_line import find_bound_port
 from console.tikv.crash_log import find_crash_log
 
+from ..fixed_addresses import find_free_address, find_own_address, list_advertised_ips
 from ..lab import ADDRESS_LABEL, DockerLab
 from . import second_container
 from .data import STORE_MEMORY_BYTES
@@ -41,7 +42,10 @@ class ContainerJoinUndo(JoinUndo, second_container.SecondContainerUndo):
 
 
 class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
-    """The new store gets the next free name, such as `tikv3`, on the target's network."""
+    """The new store gets the next free name, such as `tikv3`, on the target's network.
+
+    In a scratch lab with fixed addresses it gets the next of those instead, so that a client on the host reaches it.
+    """
 
     spec = FAULTS[FaultWord.SCALE_OUT].with_mechanism("a container of the store's image, with an empty folder")
 
@@ -54,15 +58,15 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         program = _PROGRAM_PATTERN.search(" ".join((*container["entrypoint"], *container["command"])))
         if program is None:
             raise EngineError(f"the command of {target.service} names no tikv-server")
-        name = await _choose_name(lab, spec)
-        join = await plan_join(lab, target, spec, f"{name}:{STORE_PORT}")
+        host = await _choose_host(lab, target, spec, container["network"])
+        join = await plan_join(lab, target, spec, f"{host}:{STORE_PORT}")
         status_port = Role.STORE.traits.port
         words = (
             program[0],
             f"--addr=0.0.0.0:{STORE_PORT}",
             f"--advertise-addr={join['address']}",
             f"--status-addr=0.0.0.0:{status_port}",
-            f"--advertise-status-addr={name}:{status_port}",
+            f"--advertise-status-addr={host}:{status_port}",
             f"--pd-endpoints={join['pd']}",
             "--data-dir=/data",
             f"--config={CONFIG_FILE}",
@@ -73,12 +77,12 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         return cast("ContainerJoinUndo", {**container, **join, "published": await _plan_published(lab, target)})
 
     async def start_store(self, lab: DockerLab, undo: ContainerJoinUndo) -> None:
-        name, _, _ = undo["address"].partition(":")
+        host = get_host(undo["address"])
         labels = {ADDRESS_LABEL: undo["address"]}
         if has_label(undo):
             labels[LABELLED_LABEL] = "true"
         await second_container.start_container(
-            lab, undo, STORE_ROLE, STORE_MEMORY_BYTES, alias=name, labels=labels, published=undo.get("published", {})
+            lab, undo, STORE_ROLE, STORE_MEMORY_BYTES, host=host, labels=labels, published=undo.get("published", {})
         )
 
     async def stop_store(self, lab: DockerLab, undo: ContainerJoinUndo) -> None:
@@ -130,8 +134,13 @@ async def _plan_published(lab: DockerLab, target: InstanceFacts) -> dict[str, st
     return {f"{STORE_PORT}/tcp": str(read_mapping(bindings[0]).get("HostIp", ""))} if bindings else {}
 
 
-async def _choose_name(lab: DockerLab, spec: InjectionSpec) -> str:
-    taken_names = {instance.service for instance in spec.others}
-    taken_names |= {str(row["addr"]).partition(":")[0] for row in await lab.pd_queries.list_stores()}
+async def _choose_host(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec, network: str) -> str:
+    taken_hosts = {get_host(str(row["addr"])) for row in await lab.pd_queries.list_stores()}
+    for instance in (target, *spec.others):
+        taken_hosts |= {instance.service, *list_advertised_ips(instance)}
+    if await find_own_address(lab.engine, network, target):
+        if address := await find_free_address(lab.engine, network, taken_hosts):
+            return address
+        raise EngineError(f"the network {network} has no fixed address left for a new store")
     names = (f"{Role.STORE.traits.family}{number}" for number in itertools.count(1))
-    return next(name for name in names if name not in taken_names)
+    return next(name for name in names if name not in taken_hosts)

@@ -12,6 +12,7 @@ from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
 from console.model.cluster import EMPTY_MAPPING
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
+from console.tikv.address import is_ip_address
 
 from ..lab import DockerLab
 from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
@@ -57,7 +58,7 @@ async def start_container(
     role: str,
     memory: int,
     *,
-    alias: str = "",
+    host: str = "",
     labels: Mapping[str, str] = EMPTY_MAPPING,
     published: Mapping[str, str] = EMPTY_MAPPING,
 ) -> None:
@@ -65,7 +66,7 @@ async def start_container(
 
     Args:
         memory: Its limit in bytes, swap included.
-        alias: A further name on its network.
+        host: A further name on its network, or its fixed IP address there.
         labels: Further labels.
         published: For each port that is to be published, the host's address. The engine chooses the number.
     """
@@ -86,8 +87,9 @@ async def start_container(
     if published:
         body["ExposedPorts"] = {port: {} for port in published}
         body["HostConfig"]["PortBindings"] = {port: [{"HostIp": ip, "HostPort": ""}] for port, ip in published.items()}
-    if alias:
-        body["NetworkingConfig"] = {"EndpointsConfig": {undo["network"]: {"Aliases": [alias]}}}
+    if host:
+        endpoint = {"IPAMConfig": {"IPv4Address": host}} if is_ip_address(host) else {"Aliases": [host]}
+        body["NetworkingConfig"] = {"EndpointsConfig": {undo["network"]: endpoint}}
     await lab.engine.create(name, undo["image"], undo["command"], body)
     await lab.engine.start(name)
 

@@ -21,6 +21,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
+from console.platforms.docker.engine.facts import read_ipv4_address
 from console.tikv.address import get_host, is_ip_address
 from console.tikv.command_line import list_advertised_addresses
 
@@ -128,10 +129,10 @@ def _list_reached(target: InstanceFacts, peer: InstanceFacts) -> set[str]:
     """Return the IP addresses at which the target reaches another container: on a network that both are on, or across
     hosts the addresses that it advertises or that the target's hosts file has for it."""
     shared_addresses = {
-        str(endpoint["IPAddress"])
+        address
         for name, endpoint in peer.networks.items()
         if name in target.networks
-        and endpoint.get("IPAddress")
+        and (address := read_ipv4_address(endpoint))
         and (peer.host == target.host or endpoint.get("NetworkID") == target.networks[name].get("NetworkID"))
     }
     if shared_addresses or peer.host == target.host:

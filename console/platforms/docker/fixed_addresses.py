@@ -1,0 +1,103 @@
+"""The network of a scratch lab, on which servers have fixed IP addresses that a client on the host can reach.
+
+The lower half of its subnet is for fixed addresses, and the engine hands out the upper half. The network itself tells
+whether it is divided like this, so the record of a lab does not.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import logging
+from collections.abc import Mapping
+from ipaddress import IPv4Network
+from typing import Any
+
+from console.boundary.shapes import read_list, read_mapping
+from console.observe.instance_facts import InstanceFacts
+from console.tikv.address import get_host, is_ip_address
+from console.tikv.command_line import list_advertised_addresses
+
+from .engine import Engine, EngineError
+
+LOG = logging.getLogger(__name__)
+FIXED_LABEL = "chaos-console.fixed-addresses"  # on a network that the console has divided
+SUBNET_TRIES = 4
+MAX_FIXED_ADDRESSES = 64
+MAX_PREFIX_BITS = 27  # the lower half of a smaller subnet cannot hold the largest lab
+
+
+async def provide_network(engine: Engine, name: str) -> list[str]:
+    """Create a lab's network unless it exists, and return its fixed addresses, if it has any. Raises EngineError."""
+    try:
+        network = await engine.inspect_network(name)
+    except EngineError as error:
+        if not error.missing:
+            raise
+        await _create_network(engine, name)
+        network = await engine.inspect_network(name)
+    return _list_fixed_addresses(network)
+
+
+async def _create_network(engine: Engine, name: str) -> None:
+    """Create a divided network, or else a plain one.
+
+    Docker allows fixed addresses only in a configured subnet, and only Docker knows which subnet is free. So a plain
+    network is created first, and replaced by one with its subnet. Another network may take the subnet in between.
+    """
+    await engine.create_network(name)
+    for _ in range(SUBNET_TRIES):
+        subnet, _ = _find_ipv4_pool(await engine.inspect_network(name))
+        if subnet is None or subnet.prefixlen > MAX_PREFIX_BITS:
+            return
+        _, upper_half = subnet.subnets()
+        pool = {"Subnet": str(subnet), "IPRange": str(upper_half), "Gateway": str(subnet[1])}
+        await engine.remove_network(name)
+        try:
+            await engine.create_network(
+                name, ipam={"Driver": "default", "Config": [pool]}, labels={FIXED_LABEL: "true"}
+            )
+            return
+        except EngineError as error:
+            if error.retryable:  # The engine has not answered, and may still create the network.
+                raise
+            LOG.warning("the engine has refused the subnet %s: %s", subnet, error)
+        await engine.create_network(name)
+
+
+def _find_ipv4_pool(network: Mapping[str, Any]) -> tuple[IPv4Network | None, str]:
+    """Return the IPv4 subnet of a network, and the range from which the engine hands out addresses."""
+    for pool in map(read_mapping, read_list(read_mapping(network.get("IPAM")).get("Config"))):
+        with contextlib.suppress(ValueError):
+            return IPv4Network(str(pool.get("Subnet"))), str(pool.get("IPRange") or "")
+    return None, ""
+
+
+def _list_fixed_addresses(network: Mapping[str, Any]) -> list[str]:
+    subnet, dynamic_range = _find_ipv4_pool(network)
+    if subnet is None or FIXED_LABEL not in read_mapping(network.get("Labels")):
+        return []
+    lower_half, upper_half = subnet.subnets()
+    if dynamic_range != str(upper_half):  # This engine might give the address of a stopped server to another container.
+        return []
+    after_gateway = itertools.islice(lower_half.hosts(), 1, 1 + MAX_FIXED_ADDRESSES)
+    return [str(address) for address in after_gateway]
+
+
+def list_advertised_ips(container: InstanceFacts) -> set[str]:
+    """Return the IP addresses that a container's command line advertises, without ports."""
+    return set(filter(is_ip_address, map(get_host, list_advertised_addresses(container.command))))
+
+
+async def find_own_address(engine: Engine, network: str, container: InstanceFacts) -> str | None:
+    """Return a server's fixed address on a lab's network, also while it is disconnected. Raises EngineError."""
+    if not (advertised_ips := list_advertised_ips(container)):
+        return None
+    fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
+    return next((address for address in fixed_addresses if address in advertised_ips), None)
+
+
+async def find_free_address(engine: Engine, network: str, taken_hosts: set[str]) -> str | None:
+    """Return a fixed address for a further server; None if the network has none left. Raises EngineError."""
+    fixed_addresses = _list_fixed_addresses(await engine.inspect_network(network))
+    return next((address for address in fixed_addresses if address not in taken_hosts), None)

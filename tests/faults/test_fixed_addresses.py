@@ -1,0 +1,145 @@
+"""Test the addresses that a scratch lab in Docker advertises, also on engines that cannot fix them."""
+
+from __future__ import annotations
+
+import contextlib
+from types import SimpleNamespace
+from typing import Any, cast
+from unittest.mock import AsyncMock
+
+import pytest
+
+from console.detect.detection import Detection
+from console.faults.kind import InjectionSpec
+from console.faults.scratch.record import ScratchRecord, ServerPorts
+from console.model.observation import PLATFORM, Observation
+from console.model.scratch import MAX_STORES, ScratchSpec
+from console.observe.instance_facts import InstanceFacts
+from console.observe.instance_source import build_row
+from console.platforms.docker import scratch_host
+from console.platforms.docker.engine import EngineEndpoint, EngineError, parse_container
+from console.platforms.docker.faults import scale_out, shaping
+from console.platforms.docker.lab import DockerLab
+from console.tikv.address import resolve_component
+from console.tikv.command_line import list_advertised_addresses
+
+LAB = "scratch-abcdef"
+SPEC = InjectionSpec("test", {}, 60)
+
+
+class StubEngine:
+    """An engine with one network, which chooses another subnet each time."""
+
+    def __init__(self, *, lost_races: int = 0, bits: int = 16, has_ranges: bool = True, refusal: str = "") -> None:
+        self.lost_races = lost_races
+        self.bits = bits
+        self.has_ranges = has_ranges
+        self.refusal = refusal  # of a container with a fixed address
+        self.subnets = iter(range(18, 32))
+        self.network: dict[str, Any] | None = None
+        self.containers: dict[str, dict[str, Any]] = {}
+
+    async def inspect_network(self, name: str) -> dict[str, Any]:
+        if self.network is None:
+            raise EngineError("no such network", 404)
+        return self.network
+
+    async def create_network(self, name: str, ipam: Any = None, labels: Any = None) -> None:
+        if ipam and self.lost_races:
+            self.lost_races -= 1
+            raise EngineError("Pool overlaps with other one on this address space", 403)
+        pool = ipam["Config"][0] if ipam else {"Subnet": f"172.{next(self.subnets)}.0.0/{self.bits}"}
+        pool = pool if self.has_ranges else {"Subnet": pool["Subnet"]}
+        self.network = {"IPAM": {"Config": [{"Subnet": "fd00::/64"}, pool]}, "Labels": labels}
+
+    async def remove_network(self, name: str) -> None:
+        self.network = None
+
+    async def create(self, name: str, image: str, command: list[str], body: dict[str, Any]) -> str:
+        assert name not in self.containers
+        settings = {"Networks": body["NetworkingConfig"]["EndpointsConfig"]}
+        config = {**body, "Cmd": command}
+        self.containers[name] = {"Id": name, "Name": f"/{name}", "Config": config, "NetworkSettings": settings}
+        return name
+
+    async def start(self, name: str) -> None:
+        if self.refusal and "IPAMConfig" in self.containers[name]["NetworkSettings"]["Networks"][LAB]:
+            raise EngineError(self.refusal, 500)
+
+    async def list_containers(self, labels: object) -> list[dict[str, Any]]:
+        return [{"Id": name, "Names": [f"/{name}"]} for name in self.containers]
+
+    async def remove(self, name: str, *, with_volumes: bool) -> None:
+        del self.containers[name]
+
+    def list_servers(self) -> list[InstanceFacts]:
+        """Return the containers as a real engine shows stopped ones: without `IPAddress`."""
+        return [parse_container(each, EngineEndpoint("unix:///x.sock", "test")) for each in self.containers.values()]
+
+
+async def build_lab(engine: StubEngine, stores: int = 1) -> list[InstanceFacts]:
+    spec = ScratchSpec(stores)
+    ports = dict.fromkeys(spec.server_names, ServerPorts(1, 2))
+    record = ScratchRecord(LAB, "docker", spec, ports, {"pd": "pd", "tikv": "tikv"}, "")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
+        await scratch_host.DockerScratchHost().destroy_servers(record)
+        await scratch_host.DockerScratchHost().start_servers(record)
+    return engine.list_servers()
+
+
+@pytest.mark.parametrize(
+    ("quirks", "host"),
+    [
+        ({}, "172.18.0.5"),
+        ({"lost_races": 2}, "172.20.0.5"),
+        ({"lost_races": 99}, "tikv0"),
+        ({"bits": 27}, "172.18.0.5"),
+        ({"bits": 28}, "tikv0"),
+        ({"has_ranges": False}, "tikv0"),
+        ({"refusal": "static ip is not supported"}, "tikv0"),
+    ],
+)
+async def test_each_generation_advertises_fixed_addresses_or_else_names(quirks: dict[str, Any], host: str) -> None:
+    engine = StubEngine(**quirks)
+    servers = await build_lab(engine, MAX_STORES)
+    assert list_advertised_addresses(servers[3].command) == (f"{host}:20160", f"{host}:20180")
+    for server in servers:
+        advertised_host = list_advertised_addresses(server.command)[0].partition(":")[0]
+        assert resolve_component(advertised_host, servers) == server.service
+        assert (advertised_host == server.service) == (host == "tikv0")
+    assert await build_lab(engine, MAX_STORES) == servers
+
+
+async def test_lab_on_a_network_of_an_earlier_version_keeps_its_names() -> None:
+    engine = StubEngine()
+    await engine.create_network(LAB)
+    assert list_advertised_addresses((await build_lab(engine))[0].command) == ("pd0:2379",)
+
+
+async def test_another_failure_is_not_answered_with_names() -> None:
+    with pytest.raises(EngineError, match="already in use"):
+        await build_lab(StubEngine(refusal="listen tcp4 127.0.0.1:21000: bind: address already in use"))
+
+
+async def test_cut_includes_the_fixed_address_of_a_stopped_peer() -> None:
+    *members, store = await build_lab(StubEngine())
+    assert shaping.list_addresses(store, members, SPEC) == "172.18.0.2,172.18.0.3,172.18.0.4"
+
+
+async def test_blind_detection_knows_a_store_by_its_advertised_address_alone() -> None:
+    detection = Detection(blind=True)
+    rows = [build_row(server) for server in await build_lab(StubEngine())]
+    detection.feed(Observation(0, PLATFORM, "containers", rows))
+    assert resolve_component("172.18.0.5:20160", [detection.cluster.instances["tikv0"]]) == "tikv0"
+    assert "172.18.0.5" not in detection.cluster.instances["tikv0"].addresses
+
+
+@pytest.mark.parametrize(("has_ranges", "host"), [(True, "172.18.0.7"), (False, "tikv1")])
+async def test_added_store_gets_a_host_that_no_server_or_store_has(has_ranges: bool, host: str) -> None:
+    engine = StubEngine(has_ranges=has_ranges)
+    servers = await build_lab(engine)
+    queries = SimpleNamespace(list_stores=AsyncMock(return_value=[{"addr": "172.18.0.6:20160"}]))
+    lab = cast("DockerLab", SimpleNamespace(engine=engine, pd_queries=queries))
+    spec = InjectionSpec("test", {}, 60, others=tuple(servers))
+    assert await scale_out._choose_host(lab, servers[-1], spec, LAB) == host
