@@ -36,7 +36,8 @@ OPEN_FILES = 20_000
 VOLUME = "/data"
 FULL_FOLDER = "/full"
 # The configuration travels in a variable, so that the engine needs no file of this machine.
-_START = f"""set -e; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
+# The copy of a store that `duplicate-store` starts has no tmpfs, so the script makes that folder.
+_START = f"""set -e; mkdir -p {FULL_FOLDER}; head -c 4096 /dev/zero >{FULL_FOLDER}/filler
 mkdir -p "$DATA"; printf %s "$CONFIG" >{VOLUME}/config.toml; exec "$@"
 """
 # An engine that cannot give a container a fixed address says so with one of these words.
