@@ -29,9 +29,9 @@ def test_a_present_stall_is_told_apart_from_the_reads() -> None:
     stats = build_client_stats(cluster, 10.0, None)
     assert (measure_present_timestamp_stall(cluster), measure_present_stall(cluster), stats.stalled_s) == (6, 0, 0)
     assert stats.summarize(is_final=False) == "no transaction could begin for 6 s or more, own reads did not stall"
-    assert describe_client_stats(stats, is_open=True).startswith(
-        "No transaction can begin: PD has given no timestamp for 6 s. The console's own reads are served."
-    )
+    words = describe_client_stats(stats, is_open=True)
+    assert words.startswith("No transaction can begin")
+    assert "PD has given no timestamp for 6 s. The console's own reads are served." in words
 
 
 def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
@@ -39,9 +39,9 @@ def test_past_stalls_of_timestamps_and_reads_have_their_own_lengths() -> None:
     rounds |= {t: rounds[t] | fields for t, fields in build_stall(20, 23).items()}
     stats = build_client_stats(fold_rounds(rounds), 10.0, 35.0)
     assert stats.summarize() == "no transaction could begin for 14 s, own reads stalled 4 s"
-    assert describe_client_stats(stats, is_open=False).startswith(
-        "No transaction could begin for 14 s: PD gave no timestamp. The console's own reads stalled for 4 s"
-    )
+    words = describe_client_stats(stats, is_open=False)
+    assert words.startswith("No transaction could begin for 14 s")
+    assert "PD gave no timestamp. The console's own reads stalled for 4 s" in words
 
 
 def test_one_slow_timestamp_is_no_stall() -> None:

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from console.model.client_stats import measure_present_stall
+from console.model.client_stats import measure_present_stall, measure_present_timestamp_stall
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.session.own_reads import NOT_ALLOWED, TURNED_OFF
 from console.settings import ObserveSettings, Settings
+from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
+from console.sim.physics.world import World
 from console.sim.server import SimServer
 from tests.kubernetes.conftest import ADDRESS, TIMEOUT_S
 from tests.kubernetes.test_pod_tunnel import build_settings
@@ -35,6 +37,10 @@ async def run_session(options: Options) -> AsyncIterator[Session]:
 
 async def wait_for_round(session: Session) -> bool:
     return await session.wait_until(lambda: measure_present_stall(session.view().cluster) == 0, TIMEOUT_S)
+
+
+async def wait_for_timestamp(session: Session) -> bool:
+    return await session.wait_until(lambda: measure_present_timestamp_stall(session.view().cluster) == 0, TIMEOUT_S)
 
 
 async def wait_for_pause(session: Session, reason: str) -> bool:
@@ -73,3 +79,34 @@ async def test_own_reads_reach_tls_pods(pki: Path, tmp_path: Path, monkeypatch: 
         monkeypatch.setenv("KUBECONFIG", server.addresses.kubeconfig)
         async with run_session(Options(address=ADDRESS, home=tmp_path, settings=build_settings(pki))) as session:
             assert await wait_for_round(session)
+            assert await wait_for_timestamp(session)
+
+
+async def test_timestamps_stall_until_a_frozen_pd_leader_is_replaced(tmp_path: Path) -> None:
+    with SimServer(speed=2.0, warmup=30.0) as server:
+        async with run_session(Options(address=server.addresses.docker_host, home=tmp_path)) as session:
+            assert await wait_for_timestamp(session)
+            assert await session.wait_until(lambda: session.view().cluster.leader is not None, TIMEOUT_S)
+            cluster = session.view().cluster
+            await session.operations.actor.lab.find_control("").pause(cluster.instances[cluster.leader].id)
+            assert await session.wait_until(
+                lambda: bool(measure_present_timestamp_stall(session.view().cluster)), TIMEOUT_S
+            )
+            assert await wait_for_timestamp(session)
+
+
+def advertise_published_ports(world: World) -> None:
+    """Let PD list each store at its loopback ports, since a simulated store's name has no address on this machine."""
+    for store_id, meta in world.pd.stores.metas.items():
+        ports = world.stores[store_id].container.ports
+        meta.address = f"127.0.0.1:{ports[STORE_PORT]}"
+        meta.status_address = f"127.0.0.1:{ports[STATUS_PORT]}"
+
+
+async def test_timestamps_are_asked_for_without_a_platform(tmp_path: Path) -> None:
+    settings = Settings(observe=ObserveSettings(reads="on"))
+    with SimServer(speed=2.0, warmup=30.0) as server:
+        server.call(advertise_published_ports)
+        options = Options(pd=tuple(server.addresses.pd.values()), home=tmp_path, settings=settings)
+        async with run_session(options) as session:
+            assert await wait_for_timestamp(session)
