@@ -6,21 +6,26 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from pathlib import Path
 from typing import Literal
 
 import msgspec
 import platformdirs
 
+from console.model.application import DEFAULT_WITHIN_S, SIMULATED_SCHEME, SimulatedKind
 from console.model.component import Role
 from console.model.own_load import MAX_RATE, MIN_RATE
 
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
+MIN_WITHIN_S = 2.0  # a stall is measured to about a second, and so is that of the cluster
+MAX_WITHIN_S = 120.0
 MAX_RECORD_MB = 90  # so that a written part can be read again (`caps.RECORD_PART`), including the line that fills it
 # The units of the fields that hold a quantity; a text may name another one.
 UNIT_BY_FIELD = {
     ("observe", "poll"): "s",
+    ("app", "within"): "s",
     ("diagnose", "timeout"): "s",
     ("diagnose", "silence"): "s",
     ("record", "days"): "days",
@@ -143,6 +148,52 @@ class LoadSettings(msgspec.Struct, forbid_unknown_fields=True):
     rate: int = 200  # operations a second
 
 
+class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
+    """The table `[app]`: your application, for `app test`, `run`, `demo` and experiments."""
+
+    url: str = ""  # a probe is a GET of it, and passes with a status of 200 to 299
+    check: str = ""  # in place of `url`: a probe runs this command without a shell, and passes with exit code 0
+    command: list[str] = []  # the program and its arguments; empty if it runs already
+    within: float = DEFAULT_WITHIN_S  # it is late if it serves again more than so many seconds after the cluster
+
+    @property
+    def is_simulated(self) -> bool:
+        """Whether it is an application of the simulator."""
+        return self.url.startswith(SIMULATED_SCHEME)
+
+    def find_mistake(self) -> str:
+        """Return why it cannot be used, beginning with the name of the field; empty if it can."""
+        if not MIN_WITHIN_S <= self.within <= MAX_WITHIN_S:
+            return f"within must be {MIN_WITHIN_S:g} to {MAX_WITHIN_S:g} seconds"
+        if self.url and self.check:
+            return "check cannot be combined with a URL: an application has one probe"
+        if self.command and not (self.url or self.check):
+            return "url is missing: a program needs a URL or a check, which has it do real work"
+        if self.command and self.is_simulated:
+            return f"url {self.url} is an application of the simulator, which takes no program"
+        try:
+            if self.url:
+                _check_probe_url(self.url)
+            elif self.check and not shlex.split(self.check):
+                return "check holds no command"
+        except ValueError as error:
+            return f"{'url' if self.url else 'check'}: {error}"
+        return ""
+
+
+def _check_probe_url(url: str) -> None:
+    """Raises ValueError."""
+    from console.boundary.http_request import parse_url
+    from console.model.text import register_credentials
+
+    simulated_urls = [SIMULATED_SCHEME + kind for kind in SimulatedKind]
+    if url in simulated_urls:
+        return
+    if not url.lower().startswith(("http://", "https://")):
+        raise ValueError(f"it must begin with http:// or https://, or be {' or '.join(simulated_urls)}")
+    parse_url(register_credentials(url))
+
+
 class AlertRoute(msgspec.Struct, forbid_unknown_fields=True):
     """A destination of alerts from `watch`."""
 
@@ -250,6 +301,7 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
     tls: TlsSettings = msgspec.field(default_factory=TlsSettings)
     sql: SqlSettings = msgspec.field(default_factory=SqlSettings)
     load: LoadSettings = msgspec.field(default_factory=LoadSettings)
+    app: ApplicationSettings = msgspec.field(default_factory=ApplicationSettings)
     alerts: list[AlertRoute] = []
     schedule: ScheduleSettings = msgspec.field(default_factory=ScheduleSettings)
     discord: DiscordSettings = msgspec.field(default_factory=DiscordSettings)
@@ -361,6 +413,8 @@ def check_settings(settings: Settings, location: str) -> None:
         (bool(settings.tls.cert) == bool(settings.tls.key), "tls.cert and tls.key must be set together"),
     )
     _check_abort_conditions(settings.safety.abort_if, location)
+    if mistake := settings.app.find_mistake():
+        raise SettingsError(f"{location}: app.{mistake}")
     for ok, message in problems:
         if not ok:
             raise SettingsError(f"{location}: {message}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable, Collection, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 
 import click
 
@@ -58,7 +58,8 @@ def _find_command(
     arguments: Sequence[str], commands: Collection[str], load_default: Callable[[], click.Command]
 ) -> int | None:
     """Return the index of the word that names a command, and is not the value of an option."""
-    candidates = [at for at, word in enumerate(arguments) if word in commands]
+    own_words = takewhile(lambda word: word != "--", arguments)  # the others are a program of the user
+    candidates = [at for at, word in enumerate(own_words) if word in commands]
     if not candidates:
         return None
     options = [option for option in load_default().params if isinstance(option, click.Option) and not option.is_flag]

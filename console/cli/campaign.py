@@ -31,10 +31,9 @@ from console.session.options import Options
 from console.storage import Database, StorageError, campaigns
 from console.storage.campaigns import StoredItem
 
+from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
 from .common import (
-    ClusterCommand,
     CommandError,
-    build_options,
     cluster_options,
     emit_json,
     print_table,
@@ -78,6 +77,7 @@ async def _run_campaign(
         if actor is None or session.resources.read_only:
             raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
         db = session.resources.database
+        await require_ready(session)
         if planned is not None:
             campaign_id = await store_campaign(db, session, planned, options)
         stored_campaign = await campaigns.find_campaign(db, campaign_id)
@@ -205,9 +205,10 @@ def _print_plan(planned: Campaign) -> None:
             click.echo(f"  {i.name} is refused unless {required_title!r} was confirmed before")
 
 
-@campaign.command("run", cls=ClusterCommand)
+@campaign.command("run", cls=ApplicationCommand)
 @click.argument("file")
 @cluster_options
+@application_options
 @click.option("--yes", is_flag=True, help="Go on without asking for confirmation.")
 @click.option(
     "--limit", type=click.IntRange(1, 50), help="Allow so many targets to have a fault at once in this campaign."
@@ -225,7 +226,7 @@ def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any)
 
 def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
     campaign_plan = load_named_campaign(file)
-    options = build_options(**given, own=True)
+    options = build_application_options(**given, own=True)
     if options.pd:
         raise CommandError("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
     if limit is not None:
@@ -254,8 +255,9 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
         raise CommandError("nothing was run", ExitCode.USAGE)
 
 
-@campaign.command("resume")
+@campaign.command("resume", cls=ApplicationCommand)
 @click.argument("campaign_id", metavar="ID")
+@application_options
 @click.option(
     "--docker-host", metavar="URL", help="Use this address of the Docker engine, if it has changed since the run."
 )
@@ -266,7 +268,9 @@ def resume_campaign(campaign_id: str, junit: Path | None, html: Path | None, **g
     return collect_results(campaign_id, junit, html, lambda results: _continue_campaign(results, campaign_id, **given))
 
 
-def _continue_campaign(results: Results, campaign_id: str, docker_host: str | None, as_json: bool) -> int:
+def _continue_campaign(
+    results: Results, campaign_id: str, docker_host: str | None, as_json: bool, **application: Any
+) -> int:
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
     if stored_campaign.state is CampaignState.RUNNING:
@@ -280,7 +284,7 @@ def _continue_campaign(results: Results, campaign_id: str, docker_host: str | No
     limit = option_values.pop("limit")
     if docker_host:
         option_values["docker_host"] = docker_host
-    options = build_options(**option_values, own=True)
+    options = build_application_options(**option_values, **application, own=True)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""
     return carry_out_campaign(options, None, stored_campaign.id, as_json, approver, results)

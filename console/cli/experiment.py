@@ -36,11 +36,10 @@ from console.storage import StorageError, started_runs
 from console.storage.database import DATABASE_FILE
 from console.storage.runs import find_run
 
+from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
 from .campaign import campaign
 from .common import (
-    ClusterCommand,
     CommandError,
-    build_options,
     cluster_options,
     emit_json,
     print_table,
@@ -126,9 +125,10 @@ def read_clean_text(path: Path) -> str:
     )
 
 
-@experiment.command("run", cls=ClusterCommand)
+@experiment.command("run", cls=ApplicationCommand)
 @click.argument("name")
 @cluster_options
+@application_options
 @read_only_option
 @click.option(
     "--repeat",
@@ -193,7 +193,7 @@ def _run_and_print(
     canary = chosen_experiment.canary and not no_canary
     consistency = chosen_experiment.consistency or consistency
     chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
-    options = build_options(**given, own=True)
+    options = build_application_options(**given, own=True)
     options.settings.safety.raw |= is_raw
     if options.pd:
         raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
@@ -269,6 +269,7 @@ async def _execute_runs(
             await audit_refusal(session, chosen_experiment, Refusal("READ_ONLY", session.resources.read_only))
             raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
         db = session.resources.database
+        await require_ready(session)
         for _ in range(repeat):
             if (refusal := find_disarmed_refusal(session, chosen_experiment)) is not None:
                 await audit_refusal(session, chosen_experiment, refusal)

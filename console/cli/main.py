@@ -34,6 +34,7 @@ COMMANDS_BY_SECTION = {
         "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
+        "app": ("cli.app:app", "Test whether your application survives the faults of its cluster."),
         "experiment": ("cli.experiment:experiment", "Run and check experiments."),
     },
     "Learn": {

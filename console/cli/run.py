@@ -14,7 +14,8 @@ from console.model.own_process import pause_garbage_collection
 from console.model.platform import PlatformError
 from console.model.theme_names import THEME_NAMES
 
-from .common import CommandError, Number, build_options, cluster_options, run_async
+from .application_options import ApplicationCommand, application_options, build_application_options
+from .common import CommandError, Number, cluster_options, run_async
 from .console_screen import check_screen_settings, require_terminal, show_console
 from .result_output import send_run_report
 
@@ -22,8 +23,9 @@ if TYPE_CHECKING:
     from console.model.session_api import SessionApi
 
 
-@click.command()
+@click.command(cls=ApplicationCommand)
 @cluster_options
+@application_options
 @click.option("--read-only", is_flag=True, help="Show everything, and refuse every injection.")
 @click.option("--theme", type=click.Choice(THEME_NAMES), help="Begin with this colour theme.")
 @click.option("--no-mouse", is_flag=True, help="Leave the mouse to the terminal.")
@@ -48,10 +50,10 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
       chaos-console run --web               in a browser
     """
     if web:
-        check_screen_settings(build_options(**given).settings.screen)  # with wrong settings the page would stay empty
+        check_screen_settings(build_application_options(**given).settings.screen)  # else the page would stay empty
         return _serve_browser(port)
     require_terminal()
-    options = build_options(**given, read_only=read_only, simulate=True)
+    options = build_application_options(**given, read_only=read_only, simulate=True)
     if options.wanted_address and sys.stdin.isatty() and not options.sim and not options.pd:
         _log_in_before_screen(options.wanted_address)
 
@@ -114,7 +116,9 @@ def remove_web_options(words: list[str]) -> list[str]:
     words = words[1:] if words[:1] == ["run"] else words
     remaining_words = iter(words)
     for word in remaining_words:
-        if word == "--port":
+        if word == "--":
+            remaining += [word, *remaining_words]
+        elif word == "--port":
             next(remaining_words, None)
         elif word != "--web" and not word.startswith("--port="):
             remaining.append(word)

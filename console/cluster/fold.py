@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from console.model.application import APPLICATION, REPORT_KIND
 from console.model.cluster import (
     BUSY_MEMORY_S,
     BUSY_PRESSURE,
@@ -39,7 +40,7 @@ from console.model.platform import PLATFORM_BY_SOURCE
 from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.tikv.names import find_role
 
-from . import engine, own_load, pd, reads, servers, workload
+from . import application, engine, own_load, pd, reads, servers, workload
 from .servers import add_answer, add_store
 
 SICK_LAG_MS = 200.0  # docs/facts/diagnosis.md 3.1: a longer lag means that the console itself is stalled
@@ -165,6 +166,7 @@ _FOLDERS_BY_SOURCE: dict[str, dict[str, _Folder]] = {
     **dict.fromkeys(PLATFORM_SOURCES, _FOLDERS_OF_PLATFORMS),
     CHECK: {"state": _fold_check},
     READER: {ROUND_KIND: reads.fold_round, PAUSE_KIND: reads.fold_pause},
+    APPLICATION: {REPORT_KIND: application.fold_report},
     OWN_LOAD: {"state": own_load.fold_state},
     YCSB: {"line": workload.fold_line, "suppressed": workload.fold_suppressed},
     CONSOLE: {"tick": _fold_tick, "host": _fold_host, "source/": _fold_source, "platform": _fold_platform},
@@ -182,7 +184,8 @@ def fold(cluster: Cluster, obs: Observation) -> Cluster:
     family, slash, _ = obs.kind.partition("/")
     handler = _FOLDERS_BY_SOURCE.get(obs.src, _FOLDERS_OF_MEMBERS).get(family + slash)
     if handler is not None and not _is_from_non_member(cluster, obs):
-        cluster = handler(cluster, obs)
+        folded = handler(cluster, obs)
+        cluster = folded if obs.src == APPLICATION else application.keep_application_count(cluster, folded)
     return cluster if obs.t <= cluster.t else replace(cluster, t=obs.t)
 
 

@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import replace
 
+from console.cli.application_options import ApplicationCommand, application_options, build_application_options
 from console.cli.common import (
     CommandError,
     Seconds,
@@ -26,6 +28,7 @@ from console.cli.common import (
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
 from console.cli.result_output import send_run_report
+from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
 from console.model.text import clean_line
@@ -38,6 +41,7 @@ if TYPE_CHECKING:
     from console.model.session_api import SessionApi
     from console.model.view import Chapter, View
     from console.observe.record import FlightRecord
+    from console.session.options import Options
 
     from .tape.virtual_session import PlayedDemo
 
@@ -101,7 +105,7 @@ def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
 NOTES_INDENT = 9  # cells, of the lines that continue a note
 
 
-@click.command()
+@click.command(cls=ApplicationCommand)
 @click.argument("name", required=False, metavar="[SCENARIO]", shell_complete=DEMO_SCENARIO)
 @click.option(
     "--scenario",
@@ -139,6 +143,7 @@ NOTES_INDENT = 9  # cells, of the lines that continue a note
     "--format", "version", type=click.Choice(["2", "3"]), default="2", help="Write this version of asciicast."
 )
 @cluster_options
+@application_options
 def demo(
     name: str | None,
     scenario: str | None,
@@ -173,14 +178,20 @@ def demo(
     if notes:
         return _follow_notes()
     script = _load_script(name or scenario or "store-kill")
+    options = _build_demo_options(script, given)
+    is_real = options.application is not None and not options.application.is_simulated
+    is_real_named = is_real and not options.is_application_default
+    given["application"] = None if is_real else options.application
     if tape is not None:
+        if is_real_named:
+            raise CommandError("a tape is made without waiting, which no real application can follow", ExitCode.USAGE)
         return _record_tape(tape, script, size, version, target, timeout, **given)
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
-    if not on_screen and given["sim"]:
+    if not on_screen and options.sim and not is_real_named:
         return _play_simulated(script, target, timeout, **given)
-    options = build_options(**given, simulate=True, own=not on_screen)
+    options = replace(options, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
 
     from console.diagnose.llm.model_client import build_model_settings
@@ -199,6 +210,12 @@ def demo(
         if on_screen
         else run_async(_play_in_lines(options, script, build_play_options))
     )
+
+
+def _build_demo_options(script: Script, given: dict[str, Any]) -> Options:
+    """Return the options, with the script's simulated application unless another is there. Raises CommandError."""
+    fallback_url = "" if script.application is None else SIMULATED_SCHEME + script.application
+    return build_application_options(**given, fallback_url=fallback_url, simulate=True)
 
 
 def _load_script(scenario: str) -> Script:
@@ -241,6 +258,7 @@ def _play_without_waiting(script: Script, target: str, timeout: float, options: 
         detect_s=timeout,
         stores=stores,
         zones=zones,
+        application=options["application"],
     )
 
 

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from console.cluster.own_load import has_client, is_serving_load
+from console.model.application import Period
+from console.model.application_stats import describe_lag, find_cluster_return, is_serving, list_cluster_outages
 from console.model.cluster import name_vantage
 from console.model.cluster_level import Level, count_well
 from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
@@ -23,6 +25,7 @@ from console.model.session_events import Noted
 from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
+from console.session.application_controller import NotReadyError
 
 from . import captions
 from .captions import AudienceGuess
@@ -145,6 +148,7 @@ class GuidedDemo:
             ChapterAct.CHECK: self._check.start_check,
             ChapterAct.VERDICT: self._check.show_verdict,
             ChapterAct.STALE_READS: self._check.show_stale_reads,
+            ChapterAct.APPLICATION: self._show_application,
             ChapterAct.REVERT: self._revert_fault,
             ChapterAct.REPORT: self._show_report,
         }
@@ -209,14 +213,23 @@ class GuidedDemo:
     def _count_healthy_stores(self) -> int:
         return count_well(self._session.view().cluster, Role.STORE) or 0
 
-    async def _show_load(self, part: ScriptChapter) -> None:
-        if self._session.view().load_on is False or not has_client(self._session.view().cluster):
+    async def _show_load(self, part: ScriptChapter) -> int | None:
+        try:
+            await self._session.application.wait_until_ready()
+        except NotReadyError as error:
+            for line in error.output:
+                self._stage.print_line(f"| {line}")
+            self._note_deviation(str(error))
+            return ExitCode.NOT_RUN
+        if self._session.application.settings is None and (
+            self._session.view().load_on is False or not has_client(self._session.view().cluster)
+        ):
             self._stage.print_line(await self._session.operations.set_load(True))
         self._has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
         if not self._has_load:
             self._note_deviation("there is no load, so the demo does not wait for clients")
             await self._stage.wait_for_presenter(part)
-            return
+            return None
         enough = await self._stage.wait_until(
             lambda: len(self._session.view().cluster.workload.intervals) >= 10, LOAD_TIMEOUT_S
         )
@@ -227,6 +240,7 @@ class GuidedDemo:
             self._note_deviation("no load was observed; the workload lane will stay empty")
         await self._check.start_in_background()
         await self._stage.wait_for_presenter(part)
+        return None
 
     async def _wait_for_foreign_load(self) -> bool:
         """Return whether the servers count requests of clients that the console does not know."""
@@ -266,6 +280,27 @@ class GuidedDemo:
         self.fault_s = max(self.fault_s, duration_s)
         self._stage.print_line(f"{first.kind} on {first.component} for at most {duration_s:.0f} s")
         return None
+
+    async def _show_application(self, part: ScriptChapter) -> None:
+        """Wait until the application serves on a cluster that has failed over, or is late, and say which."""
+        session = self._session
+        began = session.now()
+
+        def describe_result() -> str:
+            cluster = session.cluster
+            if cluster.application is None:
+                return "no application is probed"
+            if cluster.application.end:
+                return f"the application has ended with {cluster.application.end}"
+            served_s = cluster.t - find_cluster_return(list_cluster_outages(cluster), Period(began, cluster.t))
+            if is_serving(cluster.application) and served_s >= SETTLE_S:
+                return "the cluster serves, and so does the application"
+            return describe_lag(cluster)
+
+        if await self._stage.wait_until(lambda: bool(describe_result()), RECOVERY_TIMEOUT_S):
+            self._stage.show_caption(f"{describe_result().capitalize()}.")
+            self._stage.print_line(describe_result())
+        await self._stage.wait_for_presenter(part)
 
     async def _show_regions(self, part: ScriptChapter) -> None:
         self._session.watch_regions(True)

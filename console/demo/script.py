@@ -11,6 +11,7 @@ import msgspec
 
 from console.boundary import caps, text_file, toml_text
 from console.faults import guard
+from console.model.application import SimulatedKind
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Vantage
 from console.model.text import clean_structure, describe_not_found
@@ -35,6 +36,7 @@ class ChapterAct(StrEnum):
     CHECK = "check"  # the consistency check starts
     VERDICT = "verdict"
     STALE_READS = "stale-reads"
+    APPLICATION = "application"  # whether it serves again once the cluster does
     REVERT = "revert"
     REPORT = "report"
 
@@ -86,6 +88,9 @@ DEFAULTS_BY_ACT = {
         "Stale reads",
         "To show that it can fail, the check asks followers, whose data may be old.",
     ),
+    ChapterAct.APPLICATION: ActDefaults(
+        ChapterFocus.THROUGHPUT, "Failover", "The cluster will serve again by itself. Will the application?"
+    ),
     ChapterAct.REVERT: ActDefaults(
         ChapterFocus.TOPOLOGY, "Revert", "The console reverts the fault, and verifies that the cluster is whole again."
     ),
@@ -128,6 +133,7 @@ class Script(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     title: str
     chapter: tuple[ScriptChapter, ...]
     blast_radius: int = 1  # the number of targets that may have a fault at once
+    application: SimulatedKind | None = None  # the simulated one that it shows, unless the user names another
     name: str = ""  # the name of its file
 
 

@@ -48,8 +48,8 @@ def _describe_timestamp_stall(stall: Stall, *, is_open: bool) -> str:
     if not stall.has_happened:
         return ""
     if is_open and stall.present_s:
-        return f"No transaction can begin: PD has given no timestamp for {_format_present_stall(stall)}."
-    return f"No transaction could begin for {_format_stall(stall)}: PD gave no timestamp."
+        return f"No transaction can begin, as PD has given no timestamp for {_format_present_stall(stall)}."
+    return f"No transaction could begin for {_format_stall(stall)}, as PD gave no timestamp."
 
 
 def _describe_counted_stall(load: LoadStats, stall_s: float) -> str:
@@ -90,6 +90,8 @@ def _describe_counters(load: LoadStats | None, *, is_open: bool) -> str:
 
 def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     """Return what a client has counted itself; empty while that is too little to say anything."""
+    if load.counted_by == "application":
+        return _describe_application(load.stall, is_open=is_open)
     subject = "The check's clients" if load.counted_by == "check" else "Clients"
     latest = _format_rate(load.latest)
     if is_open and load.stall.present_s:
@@ -109,6 +111,14 @@ def _describe_client(load: LoadStats, *, is_open: bool) -> str:
     if load.intervals < RECENT_INTERVALS:
         return ""
     return f"{subject} keep their speed, at {latest} ops/s." if is_open else f"{subject} kept their speed."
+
+
+def _describe_application(stall: Stall, *, is_open: bool) -> str:
+    if is_open and stall.present_s:
+        return f"The application has been stalled for {_format_present_stall(stall)}."
+    if stall.has_happened:
+        return f"The application stalled for {_format_stall(stall)}{', and serves again' if is_open else ''}."
+    return "The application serves." if is_open else "The application did not stall."
 
 
 def _describe_loss(load: LoadStats, baseline_ops: float, *, is_open: bool) -> str:

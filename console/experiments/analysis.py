@@ -130,6 +130,7 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
         state.revert_began,
         _measure_store_fault(state),
         state.evaluate_check(),
+        state.application_lag_s,
     )
     return detection, recovery, tuple(criteria.parse_criterion(c).evaluate(measures) for c in state.experiment.criteria)
 

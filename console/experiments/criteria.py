@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from console.model import measures
 from console.model.client_stats import measure_present_stall
-from console.model.cluster import Cluster
+from console.model.cluster import BEST_COUNTERS, Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
 from console.model.incident import Incident
@@ -25,6 +25,7 @@ _CRITERION_PATTERN = re.compile(
 _LEVEL_ORDER = ("GREEN", "YELLOW", "ORANGE", "RED")
 _NO_EFFECTS = RunEffects()
 _NO_CLIENT = "only the servers counted, and they cannot know the worst that a client felt; `y` starts a load"
+LAG_METRIC = "app_lag"
 MAX_ELECTION_S = 20.0  # from the loss of a leader until its successor reports to PD (docs/facts/tikv.md, 2.2)
 
 
@@ -82,6 +83,7 @@ class RunMeasures(Struct, frozen=True):
     revert_began: float | None = None  # on the clock of the samples
     store_fault_s: float | None = None  # how long the fault has lasted, if it may have hit a store
     check: CheckState | None = None
+    application_lag_s: float | None = None
 
 
 class CriterionMetric(Struct, frozen=True):
@@ -236,6 +238,9 @@ CHECK_METRICS: Mapping[str, CriterionMetric] = {  # a criterion on one of these 
 CRITERION_METRICS: Mapping[str, CriterionMetric] = {
     "detection": CriterionMetric("s", "from the injection until the first detection", lambda m: m.detection_s),
     "recovery": CriterionMetric("s", "from the revert until steady state", lambda m: m.recovery_s),
+    LAG_METRIC: CriterionMetric(
+        "s", "longest time in which the cluster served and the application did not", lambda m: m.application_lag_s
+    ),
     "throughput": CriterionMetric(
         "%",
         "share of the baseline, median of the second half of the fault",
@@ -381,9 +386,9 @@ def is_counted_by_client(samples: Sequence[Sample]) -> bool:
 
 
 def is_load_heard(samples: Sequence[Sample]) -> bool:
-    """Return whether a load generator has told its own count, which is the best source on what clients felt."""
+    """Return whether the count is that of the application or of a load generator: the best sources on clients."""
     counting_sources = [sample.counted_by for sample in samples if sample.ops is not None]
-    return bool(counting_sources) and all(counted_by == "client" for counted_by in counting_sources)
+    return bool(counting_sources) and all(counted_by in BEST_COUNTERS for counted_by in counting_sources)
 
 
 def _find_deciding_stall(measures: RunMeasures) -> float | None:
@@ -413,6 +418,13 @@ def parse_criterion(text: str) -> Criterion:
         return Criterion(metric, match["op"], float(match["value"]))
     except ValueError as error:
         raise CriterionError(f"{text!r}: {match['value']!r} is not a number") from error
+
+
+def add_lag_criterion(texts: Sequence[str], within_s: float) -> tuple[str, ...]:
+    """Return these criteria with one on the application's lag, unless they have one. Raises CriterionError."""
+    if any(parse_criterion(text).metric == LAG_METRIC for text in texts):
+        return tuple(texts)
+    return (*texts, str(Criterion(LAG_METRIC, "<=", within_s)))
 
 
 def list_oracles(texts: Iterable[str]) -> tuple[Oracle, ...]:

@@ -249,6 +249,7 @@ class RunState:
     unchecked: str = ""  # why no canary was written although the file leaves it open
     effect_watch: EffectWatch = field(default_factory=EffectWatch)
     check: CheckState | None = None  # the consistency check of this run
+    application_lag_s: float | None = None  # the longest so far; None unless both it and the cluster are measured
     crashes: tuple[Crash, ...] = ()  # known at the end of the run
 
     def list_ordered_ends(self) -> list[OrderedEnd]:

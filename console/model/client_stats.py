@@ -19,7 +19,9 @@ from typing import NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from .cluster import Cluster, Interval, Workload
+from .application import ApplicationState, Period
+from .application_stats import clip_periods, list_stalls
+from .cluster import BEST_COUNTERS, Cluster, Interval, Workload
 from .reads import ReadRound
 from .text import format_duration
 
@@ -115,7 +117,7 @@ class ClientStats(Struct, frozen=True):
     @property
     def stalled_s(self) -> float | None:
         """The longest stall by the best source, 0 if there was none; None if that was not measured."""
-        if self.load is not None and self.load.counted_by == "client":
+        if self.load is not None and self.load.counted_by in BEST_COUNTERS:
             return self.load.stall.longest_s if self.load.stall.has_happened else 0.0
         if self.longer_stall_s is not None:
             return self.longer_stall_s
@@ -152,6 +154,8 @@ class ClientStats(Struct, frozen=True):
         bound = " or more" if is_growing else ""
         load = self.load
         reads = self.reads
+        if load is not None and load.counted_by == "application":
+            return f"application {load.stall.summarize(bound) if load.stall.has_happened else 'did not stall'}"
         if load is not None and load.is_by_client and load.stall.has_happened:
             return f"clients {load.stall.summarize(bound)}"
         if self.longer_stall_s is not None:
@@ -171,9 +175,11 @@ def build_client_stats(cluster: Cluster, began: float, ended_at: float | None) -
     """Return the statistics from `began` to `ended_at`, or up to the present if that is None."""
     load = _build_load_stats(cluster.workload, began, ended_at, cluster.t)
     reads = build_read_stats(cluster.reads.rounds, began, ended_at, cluster.t)
+    end = cluster.t if ended_at is None else ended_at
+    if load is not None and cluster.application is not None and cluster.workload.by_application:
+        load = replace(load, stall=measure_application_stall(cluster.application, Period(began, end)))
     if load is None or load.is_by_client or reads is None:
         return ClientStats(load, reads)
-    end = cluster.t if ended_at is None else ended_at
     stall_s = _estimate_counted_stall(cluster, began, end)
     return ClientStats(load, reads, stall_s if stall_s > reads.stall.total_s + MIN_STALL_S else None)
 
@@ -349,6 +355,16 @@ def measure_load_stall(intervals: Sequence[Interval], baseline_ops: float) -> St
     lengths = [_sum_seconds(outage) for outage in outages]
     gaps = [_sum_seconds(run) for is_gap, run in groupby(intervals, lambda each: _is_gap(each, baseline_ops)) if is_gap]
     return Stall(max(lengths), sum(lengths), lengths[-1] if _is_gap(intervals[-1], baseline_ops) else 0.0, max(gaps))
+
+
+def measure_application_stall(application: ApplicationState, limits: Period) -> Stall:
+    """Return the application's stall within the limits. Its probes have exact times, so no interval rounds it."""
+    stalls = clip_periods(list_stalls(application), limits)
+    if not stalls:
+        return Stall()
+    longest_s = max(stall.seconds for stall in stalls)
+    present_s = stalls[-1].seconds if stalls[-1].ended == application.t else 0.0
+    return Stall(longest_s, sum(stall.seconds for stall in stalls), present_s, longest_s)
 
 
 def build_read_stats(rounds: Sequence[ReadRound], began: float, ended_at: float | None, now: float) -> ReadStats | None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from .application import ApplicationState
 from .component import Role
 from .consistency import CheckState
 from .crash import Crash
@@ -280,7 +281,8 @@ class SummaryCounters(Struct, frozen=True):
 MAX_UNREAD_LINES = 20  # of a client in a row, without a summary between them: its output is not understood
 
 
-COUNTING_CLIENTS = ("client", "check")  # those that count their own operations
+BEST_COUNTERS = ("application", "client")  # their count says more of what clients felt than the console's own reads
+COUNTING_CLIENTS = (*BEST_COUNTERS, "check")  # those that count their own operations
 
 
 class Workload(Struct, frozen=True):
@@ -300,10 +302,13 @@ class Workload(Struct, frozen=True):
     by_stores: bool = False  # the intervals are of the servers' counters, and a count is of requests
     by_sql: bool = False  # those servers are the TiDBs, and a request is a statement
     by_check: bool = False  # the intervals are of the clients of the consistency check
+    by_application: bool = False  # the intervals are of the probes of the user's application
 
     @property
     def counted_by(self) -> str:
-        """The source of the intervals: `client`, `check`, `tidb` or `stores`."""
+        """The source of the intervals: `application`, `client`, `check`, `tidb` or `stores`."""
+        if self.by_application:
+            return "application"
         if self.by_stores:
             return "tidb" if self.by_sql else "stores"
         return "check" if self.by_check else "client"
@@ -382,6 +387,7 @@ class Cluster(Struct, frozen=True):
     region_list: RegionList = RegionList()  # asked for around incidents, and while somebody looks at it
     workload: Workload = Workload()
     reads: OwnReads = OwnReads()
+    application: ApplicationState | None = None
     events: tuple[EngineEvent, ...] = ()
     crashes: tuple[Crash, ...] = ()  # the latest ends of servers that left a crash log, oldest first
     departed: frozenset[str] = frozenset()  # the stores that PD has listed, and has taken out since

@@ -13,6 +13,8 @@ from msgspec.structs import replace
 
 from console.model.fault_catalogue import FAULTS
 
+from .application import ApplicationState
+from .application_stats import describe_lag, is_failing, measure_silence
 from .client_stats import build_client_stats, measure_present_timestamp_stall
 from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
@@ -63,6 +65,7 @@ class State(Struct, frozen=True):
 
     impact: Impact
     summary: str  # such as `a store lost` or `clients stalled for 9 s`
+    brief: str = ""  # in place of a summary that is a whole sentence, where that has no room
 
 
 class OpenCause(Struct, frozen=True):
@@ -203,6 +206,8 @@ def _choose_status(cause: OpenCause, name: str, shown_status: ComponentStatus | 
 
 
 def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequence[OpenCause]) -> State | None:
+    if cluster.application is not None and (cluster.workload.by_application or cluster.application.end):
+        return _evaluate_application(cluster, cluster.application)
     subject = "reads" if series.is_by_reads else "clients"
     loss = series.present_loss
     if loss is not None and loss.stall.present_s:
@@ -213,6 +218,19 @@ def _evaluate_clients(cluster: Cluster, series: ThroughputSeries, causes: Sequen
     if began is not None and build_client_stats(cluster, began, None).is_slowed:
         return State(Impact.SLOWED, f"{subject} wait longer")  # at the usual rate
     return None
+
+
+def _evaluate_application(cluster: Cluster, application: ApplicationState) -> State | None:
+    if application.end:
+        return State(Impact.STALLED, f"the application has ended with {application.end}", "app has ended")
+    if stalled_s := measure_silence(application):
+        duration = format_duration(stalled_s)
+        if lag := describe_lag(cluster):
+            return State(Impact.STALLED, lag, f"app stuck for {duration}")
+        return State(Impact.STALLED, f"the application is stalled for {duration}", f"app stalled for {duration}")
+    return (
+        State(Impact.SLOWED, "the application fails in part", "app fails in part") if is_failing(application) else None
+    )
 
 
 def _evaluate_transactions(cluster: Cluster) -> State | None:

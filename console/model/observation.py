@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from .application import APPLICATION
 from .crash import CRASH_LOG_KIND
 from .finite_number import read_finite
 from .reads import READER
@@ -47,7 +48,7 @@ def is_urgent(obs: Observation) -> bool:
         return False
     if obs.src == READER:
         return isinstance(obs.data, dict) and bool(obs.data.get("waited_s") or obs.data.get("timestamp_waited_s"))
-    if obs.src == OWN_LOAD:
+    if obs.src in (OWN_LOAD, APPLICATION):
         return True
     if obs.src == YCSB:
         return isinstance(obs.data, str) and ("TOTAL" in obs.data or "error" in obs.data)

@@ -9,6 +9,8 @@ from statistics import median
 
 from msgspec import Struct
 
+from .application import ApplicationState
+from .application_stats import list_outages, measure_silence
 from .client_stats import (
     BASELINE_INTERVALS,
     MIN_NORMAL_SHARE,
@@ -19,6 +21,7 @@ from .client_stats import (
     find_outages,
     find_read_outages,
     find_shown_round,
+    measure_application_stall,
     measure_load_stall,
     measure_read_stall,
 )
@@ -52,6 +55,8 @@ def build_throughput_series(cluster: Cluster, incidents: Sequence[Incident]) -> 
     if find_shown_round(cluster) is not None:
         return _build_read_series(cluster.reads.rounds)
     intervals = cluster.workload.intervals
+    if cluster.application is not None and cluster.workload.by_application:
+        return _build_application_series(cluster.application, intervals)
     incident_periods = [(i.began, math.inf if i.ended is None else i.ended) for i in incidents if not i.flicker]
     # The times of an incident are known only to about an interval.
     marked_intervals = [
@@ -106,6 +111,15 @@ def _find_losses(run: Sequence[MarkedInterval], baseline_ops: float) -> list[Los
 def _is_counting(cluster: Cluster) -> bool:
     last = cluster.workload.intervals[-1]
     return not cluster.workload.finished and cluster.t - last.t <= RECENT_INTERVALS * last.seconds
+
+
+def _build_application_series(application: ApplicationState, intervals: Sequence[Interval]) -> ThroughputSeries:
+    losses = tuple(
+        Loss(*outage, measure_application_stall(application, outage)) for outage in list_outages(application)
+    )
+    rates = [interval.ops for interval in intervals if interval.count][-BASELINE_INTERVALS:]
+    baseline_ops = median(rates) if len(rates) >= RECENT_INTERVALS else None
+    return ThroughputSeries(intervals, baseline_ops, losses, losses[-1] if measure_silence(application) else None)
 
 
 def _build_read_series(rounds: Sequence[ReadRound]) -> ThroughputSeries:

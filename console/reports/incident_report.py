@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from console.cluster import fold
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
+from console.model.application import APPLICATION
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster, Interval, name_vantage
 from console.model.diagnosis import Diagnosis
@@ -32,7 +33,7 @@ def find_vantage(obs: Observation) -> Vantage | None:
     """Return the vantage point of an observation; None if it has none (the injector, the console)."""
     if obs.src == DOCKER:
         return Vantage.DOCKER
-    if obs.src in (YCSB, OWN_LOAD, READER):
+    if obs.src in (YCSB, OWN_LOAD, READER, APPLICATION):
         return Vantage.WORKLOAD
     if obs.src in (LAB, CONSOLE):
         return None

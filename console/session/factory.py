@@ -7,6 +7,7 @@ import contextlib
 import datetime
 import uuid
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -113,9 +114,25 @@ async def open_on_lab(
         is_short=options.is_short,
         closers=(*closers, db.close),
     )
-    session = build_session(resources)
+    session = _build_with_application(resources, options)
     if notice := lab.describe_start():
         session.emit(Noted(0.0, "cluster", notice, "warn"))
+    return session
+
+
+def _build_with_application(resources: SessionResources, options: Options) -> Session:
+    """Return the session. A probe does real work, so one that only watches takes no application from the settings."""
+    application = options.application
+    unused_reason = ""
+    if application is not None and options.is_application_default:
+        if resources.read_only:
+            unused_reason = "this console is read-only"
+        elif resources.mode is Mode.SIMULATED and not application.is_simulated:
+            unused_reason = "this cluster is simulated"
+    resources.application = None if unused_reason else application
+    session = build_session(resources)
+    if unused_reason:
+        session.emit(Noted(0.0, "app", f"the application of the settings is left out: {unused_reason}", "warn"))
     return session
 
 
@@ -166,13 +183,15 @@ async def _open_pd_only(options: Options) -> Session:
         no_record_reason=unrecorded,
         is_short=options.is_short,
     )
-    return build_session(resources)
+    return _build_with_application(resources, options)
 
 
 # -- simulated ---------------------------------------------------------------------------------------------------------
 
 
 async def _open_simulated(options: Options, why: str) -> Session:
+    from console.sim.application import SimulatedApplication
+    from console.sim.physics.world import World
     from console.sim.server import SimServer
 
     platform = choose_platform(options.wanted_address)
@@ -188,6 +207,9 @@ async def _open_simulated(options: Options, why: str) -> Session:
     async def stop_server() -> None:
         await asyncio.to_thread(server.close)
 
+    async def call_world(action: Callable[[World], None]) -> None:
+        await asyncio.to_thread(server.call, action)
+
     try:
         lab = platform.open_simulated(lab_id, address, addresses.project)
     except OpenError:
@@ -198,6 +220,7 @@ async def _open_simulated(options: Options, why: str) -> Session:
     lab.simulated_at = address
     settings = remove_cluster_settings(options.settings)  # it has its own ports, without TLS
     session = await open_on_lab(replace(options, settings=settings), lab, Clock(options.speed), stop_server)
+    session.resources.simulate_application = partial(SimulatedApplication, call_world)
     if why:
         session.why_simulated = why
         session.emit(Noted(0.0, SIMULATED_SOURCE, f"using a simulated cluster: {why}", "warn"))

@@ -30,6 +30,7 @@ from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks, clean_observation
 
+from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .deciding_tests import DecidingTests
@@ -81,6 +82,7 @@ class Session:
     stuck_client: ClientRestarter
     consistency: CheckController
     own_load: LoadController
+    application: ApplicationController
     repositories: RepositoryFeed
     unsent_alerts: UnsentAlertFeed
     tools: ModelTools
@@ -131,6 +133,7 @@ class Session:
 
     def _start_background_tasks(self) -> None:
         self.sources.start_load_log()
+        self.application.begin()
         if not self.resources.is_short:
             self.tasks.start("reads", self.reading.run())
         if self.resources.actor is not None and not self.resources.embedded:
@@ -174,7 +177,7 @@ class Session:
         results: tuple[Revert, ...] = ()
         if resources.owns_injections and not self.operations.detached:
             results = await self.operations.revert_all(reason, disarm=False)
-        await asyncio.gather(self.consistency.close(), self.own_load.close())
+        await asyncio.gather(self.consistency.close(), self.own_load.close(), self.application.close())
         await self.policy.close()
         await self.tasks.close(CLEANUP_TIMEOUT_S)
         await self.sources.close()

@@ -43,6 +43,7 @@ from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
 
 from . import game_master
+from .application_controller import find_unready_refusal
 from .check_controller import CheckController
 from .detection_timer import DetectionTiming
 from .diagnoser import Diagnoser
@@ -122,6 +123,8 @@ class Operations:
         """Return the expected consequences of an injection; the cluster is not touched."""
         if self.actor is None:
             return _build_refused_preview(request.kind, Refusal("READ_ONLY", self._resources.no_actor_reason))
+        if refusal := find_unready_refusal(self._resources):
+            return _build_refused_preview(request.kind, refusal)
         if request.kind == game_master.GAME_MASTER:
             spec = game_master.GAME_MASTER_SPEC
             seconds = request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s
@@ -141,14 +144,13 @@ class Operations:
         if self.actor is None:
             return Refusal("READ_ONLY", self._resources.no_actor_reason)
         asked_at = self._now()
+        if refusal := find_unready_refusal(self._resources):
+            return await self._record_refusal(request, refusal)
         try:
             always = self._resources.settings.safety.abort_if
             watch = abort_conditions.start_watch(request.abort_if, self._cluster, always)
         except abort_conditions.AbortError as error:
-            await self.actor.record_action(
-                "refused", kind=request.kind, target=request.selector, code="BAD_ABORT", why=str(error)
-            )
-            return Refusal("BAD_ABORT", str(error))
+            return await self._record_refusal(request, Refusal("BAD_ABORT", str(error)))
         if request.kind == game_master.GAME_MASTER:
             await self.check_availability()  # a session that has just begun knows no kind that works
             earlier_ids = {i.id for i in self.actor.injections}
@@ -167,6 +169,13 @@ class Operations:
                 self._watches[injection.id] = watch
         self._changed()
         return result if isinstance(result, Refusal) else tuple(self.master.mask_secret(i) for i in result)
+
+    async def _record_refusal(self, request: InjectionRequest, refusal: Refusal) -> Refusal:
+        assert self.actor is not None
+        await self.actor.record_action(
+            "refused", kind=request.kind, target=request.selector, code=refusal.code, why=refusal.reason
+        )
+        return refusal
 
     def _read_cluster(self) -> tuple[Cluster, float]:
         return self._cluster, self._now()

@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import Struct, field
 
 from console.model.platform import format_kube_address
-from console.settings import Settings, get_state_dir
+from console.settings import ApplicationSettings, Settings, get_state_dir
 
 SIMULATED_STORES = 3
 
@@ -33,6 +33,8 @@ class Options(Struct, frozen=True):
     record: bool = True
     brief: bool = False  # it writes no flight record, and tickets only while no console is open on the lab
     simulate: bool = True  # whether a simulated cluster may be used if there is no other
+    application: ApplicationSettings | None = None  # to start and to probe
+    is_application_default: bool = False  # only the settings name it, so a session that could not use it leaves it out
     settings: Settings = field(default_factory=Settings)
     home: Path = field(default_factory=get_state_dir)
 

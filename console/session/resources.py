@@ -4,24 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 from console.consistency.config import CheckConfig, RunningClient, start_check_process
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
+from console.model.application import SimulatedKind
 from console.model.consistency import CheckState
 from console.model.own_load import OwnLoadState
 from console.model.view import ExperimentEntry, ExperimentRun, Mode
 from console.observe.clock import Clock
 from console.observe.plan import Plan
 from console.own_load.config import LoadConfig, start_load_process
-from console.settings import Settings
+from console.settings import ApplicationSettings, Settings
 from console.storage import Database
 
 from .flight_recorder import Recording
 from .lab_supervisor import LabSupervisor
+
+if TYPE_CHECKING:
+    from console.application.probes import Application
 
 
 class Experiments(Protocol):
@@ -63,6 +67,8 @@ class SessionResources:
     is_short: bool = False  # it ends within seconds, and so does not begin to read from the stores
     start_recorder: Callable[[CheckConfig], RunningClient[CheckState]] = start_check_process
     start_load: Callable[[LoadConfig], RunningClient[OwnLoadState]] = start_load_process
+    application: ApplicationSettings | None = None
+    simulate_application: Callable[[SimulatedKind], Application] | None = None  # in an embedded cluster
     closers: tuple[Callable[[], Awaitable[None]], ...] = ()
 
     def build_audit_data(self) -> dict[str, object]:

@@ -85,6 +85,8 @@ def is_client_stuck(cluster: Cluster, began: float, ended: float) -> bool:
     intervals = cluster.workload.intervals
     before = [i.ops for i in intervals if i.t < began][-BASELINE_INTERVALS:]
     after = [i.ops for i in intervals if i.t - i.seconds >= max(ended, cluster.t - EVALUATED_S)]
+    if cluster.workload.by_application:  # its count says nothing of the load generator
+        return False
     if len(before) < MIN_BASELINE_INTERVALS or not after or median(before) <= 0:
         return False
     if not all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role)):

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from console.boundary.shapes import read_mapping
+from console.model.application import APPLICATION, ApplicationPhase, ApplicationState
+from console.model.application_stats import describe_lag, measure_silence
 from console.model.client_stats import measure_present_timestamp_stall
 from console.model.cluster import Cluster
 from console.model.consistency import CHECKED_COMPONENT
@@ -37,6 +39,7 @@ from console.model.vocabulary import Symptom
 MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy
 _TONE_BY_OUTCOME = {Outcome.COMPLETE: "good", Outcome.PARTIAL: "warn", Outcome.FAILED: "bad"}
+MAX_REPEATED_PANICS = 5  # a line that is among so many earlier ones is not added again
 SAME_EVENT_S = 5.0  # reports on one component that lie so close together are of one event
 _REPEATED_ACTIONS = ("start", "connect", "disconnect")  # the engine may report one event several times
 # The engine's `stop` and `restart` only follow its `die` and `start`.
@@ -73,6 +76,8 @@ class Timeline:
         self._return_line: TimelineEvent | None = None  # about the end of that stall
         self._clients_t = 0.0  # of the latest count of what clients got
         self._timestamp_stall_s = 0.0  # for how long no transaction has been able to begin
+        self._application: ApplicationState | None = None  # as of its latest report
+        self._is_application_late = False
         self._faulty: dict[str, set[str]] = {}  # the targets of each fault that is in force, unless it is secret
         self._injection_lines: dict[str, TimelineEvent] = {}  # by injection
         self._client_sign: TimelineEvent | None = None  # the latest line that opened an incident by what clients got
@@ -109,7 +114,9 @@ class Timeline:
         open_incidents = [incident for incident in incidents if incident.ended is None]
         for incident in open_incidents:
             self._add_response(incident)
-        if open_incidents or self._loss is not None:
+        if obs.src == APPLICATION and cluster.application is not None:
+            self._add_application_changes(cluster, cluster.application)
+        if (open_incidents or self._loss is not None) and not cluster.workload.by_application:
             self._add_client_changes(obs.t, cluster, incidents)
         if obs.src == READER:
             self._add_transaction_changes(obs.t, cluster)
@@ -185,6 +192,29 @@ class Timeline:
                 self._return_line = self.add_event(t, "clients", text, "good")
             else:
                 self.add_event(t, "clients", f"{subject} are at full speed again", "good")
+
+    def _add_application_changes(self, cluster: Cluster, application: ApplicationState) -> None:
+        """Add that the application is ready, stalls, is late, serves again, panics or ends."""
+        before = self._application or replace(application, phase=ApplicationPhase.STARTING, panics=())
+        self._application = application
+        t = application.t
+        for panic in application.panics:
+            if panic.t == t and all(panic.text != earlier.text for earlier in before.panics[-MAX_REPEATED_PANICS:]):
+                self.add_event(t, "app", f"it printed: {panic.text}", "warn")
+        if application.phase is not before.phase and application.phase is ApplicationPhase.ENDED:
+            self.add_event(t, "app", f"the application has ended with {application.end}", "bad")
+        elif application.phase is not before.phase and application.phase is ApplicationPhase.RUNNING:
+            self.add_event(t, "app", "the application is ready", "good")
+        elif application.stalls[-1:] != before.stalls[-1:]:
+            stalled = format_duration(application.stalls[-1].seconds)
+            self.add_event(t, "app", f"the application serves again after {stalled}", "good")
+        elif measure_silence(application) and not measure_silence(before):
+            self._remove_line(self._client_sign, t)
+            self.add_event(t, "app", "the application stalls", "bad")
+        lag = describe_lag(cluster) if application.phase is ApplicationPhase.RUNNING else ""
+        if lag and not self._is_application_late:
+            self.add_event(t, "app", lag, "bad")
+        self._is_application_late = bool(lag)
 
     def _add_transaction_changes(self, t: float, cluster: Cluster) -> None:
         """Add that PD's timestamps stall, or are back. A stall that is no longer measured gets no line for its end."""

@@ -10,6 +10,7 @@ from console.observe.plan import Sources
 from console.observe.supervised_source import Tasks
 from console.settings import get_state_dir
 
+from .application_controller import ApplicationController
 from .change_counter import ChangeCounter
 from .check_controller import CheckController
 from .deciding_tests import DecidingTests
@@ -119,6 +120,7 @@ def build_session(resources: SessionResources) -> Session:
         stuck_client=stuck_client,
         consistency=consistency,
         own_load=own_load,
+        application=ApplicationController(resources, sources, changes, feed, sinks.emit),
         repositories=repositories,
         unsent_alerts=unsent_alerts,
         tools=tools,

@@ -172,7 +172,7 @@ class VirtualClient:
             responses: list[RawResponse] = []
             self.world.raw.serve(node.id, request, responses.append)
             while not responses:
-                await self.clock.sleep(deadline_s / 2)
+                await self.clock.sleep(deadline_s / 2 if request.changes is None else POLL_PERIOD_S)
             return WireResponse(503 if responses[0].error else 200, b"")
 
         self._request_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)

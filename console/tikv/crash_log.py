@@ -134,6 +134,11 @@ def select_logged_since(lines: Sequence[str], since: float) -> list[str]:
     return [line for line, time in zip(lines, times, strict=True) if (time or 0.0) >= since]
 
 
+def is_runtime_end(line: str) -> bool:
+    """Return whether the runtime of Go, Rust or C++ has written this line about a panic or an abort."""
+    return _RUNTIME_END.match(line) is not None
+
+
 def _is_fatal(line: str) -> bool:
     return any(pattern.match(line) for pattern in (_FATAL_TEXT, _FATAL_JSON, _RUNTIME_END))
 

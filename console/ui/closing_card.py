@@ -234,6 +234,8 @@ class ClosingCard:
         subject = "regions that served the console's own reads" if series.is_by_reads else "operations a second"
         if view.cluster.workload.by_stores and not series.is_by_reads:
             subject = "requests a second, by the servers' counters"
+        elif view.cluster.workload.by_application:
+            subject = "probes that the application passed, a second"
         numbered_marks = [(timer.zero, str(number)) for number, timer in self._faults.items()]
         marks = numbered_marks if self._fault_count > 1 else view.marks
         lines = [EMPTY_LINE, line((subject, "dim")), *draw_chart(series, marks, axis, rows)]

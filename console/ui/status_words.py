@@ -68,7 +68,7 @@ def find_load_state(view: View) -> LoadState:
         return LoadState.SERVED if last.count else LoadState.IDLE
     if work.finished:
         return LoadState.DONE
-    if view.load_on is False and not work.by_check:
+    if view.load_on is False and not (work.by_check or work.by_application):
         return LoadState.OFF
     if work.not_understood >= MAX_UNREAD_LINES:
         return LoadState.UNREAD

@@ -18,6 +18,7 @@ from typing import Any
 
 from hypothesis import strategies as st
 
+from console.application.output import ProgramOutput
 from console.boundary import caps, json_text
 from console.boundary.signed_request import ForbiddenError
 from console.consistency.history import History
@@ -31,7 +32,7 @@ from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
-from console.model.text import clean_line
+from console.model.text import clean_line, strip_unprintable
 from console.observe.pd import (
     LOCAL_POLLS,
     SLOW_POLLS,
@@ -171,11 +172,23 @@ def reduce_metrics_page(page: str) -> None:
     json_text.check_value(reduce_sql_metrics(page))
 
 
+PROGRAM_OUTPUT = "order 1\nthread 'main' panicked at src/a.rs:1:2:\nno leader, token=abc123\npanic: nil map\n"
+
+
 def read_client_lines(text: str) -> None:
     """Read lines of the load generator."""
     thinner = LogThinner()
     for line in text.split("\n"):
         thinner.filter_line(1.0, line)
+
+
+def read_program_output(text: str) -> None:
+    """Read the output of an application, in two pieces."""
+    output = ProgramOutput()
+    raw = text.encode(errors="surrogatepass")
+    output.add_bytes(raw[: len(raw) // 2])
+    output.add_bytes(raw[len(raw) // 2 :])
+    assert all(line == strip_unprintable(line, "") for line in (*output.take_panics(), *output.list_last_lines()))
 
 
 def evaluate_record_text(text: str) -> None:
@@ -317,6 +330,7 @@ TARGETS: dict[str, Target] = {
         reduce_metrics_page,
     ),
     "client": Target(lambda: change_text(CLIENT_LINES), read_client_lines),
+    "application": Target(lambda: change_text([PROGRAM_OUTPUT]), read_program_output),
     "record": Target(_record_text, evaluate_record_text),
     "experiment": Target(lambda: _change_files(library.list_files()), check_experiment_text),
     "other tools": Target(lambda: change_structure(FILES_OF_OTHER_TOOLS), convert_other_tools_file),

@@ -19,6 +19,7 @@ from console.demo.stage import DETECTION_TIMEOUT_S, PlayOptions
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
+from console.model.application import SIMULATED_SCHEME
 from console.model.consistency import CheckState
 from console.model.own_load import OwnLoadState
 from console.model.view import Chapter, Mode, View
@@ -31,7 +32,8 @@ from console.session.live import Session
 from console.session.options import SIMULATED_STORES
 from console.session.resources import SessionResources
 from console.session.wiring import build_session
-from console.settings import Settings
+from console.settings import ApplicationSettings, Settings
+from console.sim.application import SimulatedApplication
 from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from console.sim.physics.world import World
@@ -136,15 +138,27 @@ def play_demo(
     detect_s: float = DETECTION_TIMEOUT_S,
     stores: int = SIMULATED_STORES,
     zones: int = 0,
+    application: ApplicationSettings | None = None,
 ) -> PlayedDemo:
-    """Play a whole demo without waiting; the same arguments give the same result."""
+    """Play a whole demo without waiting; the same arguments give the same result.
+
+    Args:
+        application: A simulated one, in place of the script's own.
+    """
+    if application is None and script.application is not None:
+        application = ApplicationSettings(SIMULATED_SCHEME + script.application)
     cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=REGIONS_A_STORE * stores)
-    return run_in_virtual_time(_play_demo(script, cluster, target, blind, detect_s))
+    return run_in_virtual_time(_play_demo(script, cluster, target, blind, detect_s, application))
 
 
 @asynccontextmanager
 async def open_virtual_session(
-    seed: int, *, limit: int = 1, blind: bool = False, cluster: ClusterSpec | None = None
+    seed: int,
+    *,
+    limit: int = 1,
+    blind: bool = False,
+    cluster: ClusterSpec | None = None,
+    application: ApplicationSettings | None = None,
 ) -> AsyncIterator[Session]:
     """Open a session over a settled cluster, in an event loop with virtual time.
 
@@ -169,6 +183,8 @@ async def open_virtual_session(
                 embedded=True,
                 start_recorder=partial(_start_recorder, lab, db),
                 start_load=partial(_start_load, lab, db),
+                application=application,
+                simulate_application=partial(SimulatedApplication, partial(_call_world, lab)),
             )
         )
         SimObserver(world, session.feed)
@@ -177,13 +193,19 @@ async def open_virtual_session(
         try:
             async with run_meanwhile("world", _repeat(WORLD_STEP_S, lab.advance_world)):
                 await session.operations.check_availability()
+                session.application.begin()
                 yield session
         finally:
+            await session.application.close()
             await session.consistency.close()
             await session.own_load.close()
             await session.sources.close()
             await lab.close()
             await db.close()
+
+
+async def _call_world(lab: WorldLab, action: Callable[[World], None]) -> None:
+    action(lab.advance_world())
 
 
 def _start_recorder(lab: WorldLab, db: Database, config: CheckConfig) -> RunningClient[CheckState]:
@@ -203,8 +225,17 @@ def get_world_lab(session: Session) -> WorldLab:
     return cast("WorldLab", cast("Actor", session.resources.actor).lab)
 
 
-async def _play_demo(script: Script, cluster: ClusterSpec, target: str, blind: bool, detect_s: float) -> PlayedDemo:
-    async with open_virtual_session(cluster.seed, limit=script.blast_radius, blind=blind, cluster=cluster) as session:
+async def _play_demo(
+    script: Script,
+    cluster: ClusterSpec,
+    target: str,
+    blind: bool,
+    detect_s: float,
+    application: ApplicationSettings | None,
+) -> PlayedDemo:
+    async with open_virtual_session(
+        cluster.seed, limit=script.blast_radius, blind=blind, cluster=cluster, application=application
+    ) as session:
         lines: list[tuple[float, Chapter, str]] = []
         options = PlayOptions(
             lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s

@@ -37,7 +37,7 @@ class _IntervalDetector(Detector):
     def update_findings(self, cluster: Cluster, ledger: Ledger) -> None:
         """Evaluate the intervals that are new."""
         load = cluster.workload
-        is_off = is_load_off(cluster) and not load.by_check
+        is_off = is_load_off(cluster) and not (load.by_check or load.by_application)
         if load.counters.restarts != self._run or load.finished or is_off:
             self._run = load.counters.restarts
             self._series = Baseline(self.tuning)
@@ -75,6 +75,8 @@ class ThroughputDetector(_IntervalDetector):
         elif not low:
             ledger.clear(Symptom.STALLED, None, now.t - now.seconds / 2)
         series.add_value(now.t - now.seconds / 2, now.ops, learn=not stalled_count)
+        if load.by_application:  # the console sets the rate of its probes, and lowers it while one is open
+            return
         is_at_average = 0 < MIN_OWN_AVERAGE * average <= series.level <= average / MIN_OWN_AVERAGE
         if series.is_unusual and is_at_average:
             ledger.clear(Symptom.FALLEN, None, now.t)

@@ -22,7 +22,7 @@ from console.experiments import chaoslib_runner, library
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_secrets import remove_inline_secrets
-from console.experiments.criteria import list_oracles
+from console.experiments.criteria import add_lag_criterion, list_oracles
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
 from console.experiments.validation import add_lab
@@ -44,13 +44,15 @@ from console.model.incident import Incident
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
-from console.model.text import clean_line, redact_known_secrets, redact_known_secrets_in
+from console.model.text import clean_line, clean_structure, redact_known_secrets, redact_known_secrets_in
 from console.observe.instance_facts import ENVIRONMENT_LABEL
 from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
+from console.session.application_controller import NOT_READY, NotReadyError
 from console.session.live import Session
+from console.settings import ApplicationSettings
 from console.storage import Database, audit, runs, started_runs
 from console.tikv.canary import NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
@@ -240,6 +242,8 @@ async def run_experiment(
     began = time.time()
     run_id = run_id or create_run_id(began)
     folder = home / "experiments" / run_id
+    if (application := session.application.settings) is not None and experiment.breaks:
+        experiment = replace(experiment, criteria=add_lag_criterion(experiment.criteria, application.within))
     await started_runs.add_begun_run(db, run_id, experiment, _build_location(session), began, str(folder))
     try:
         context = SessionContext(session, experiment, watched_since)
@@ -293,7 +297,7 @@ async def _run_and_store(
     ]
     state = execution.state
     on_sample(state)
-    scratch = await _find_scratch(session)
+    scratch = await find_scratch(session)
     has_own_lab = scratch is not None and scratch.is_temporary
     if unusable:
         state.refusal = Refusal("INVALID", unusable)
@@ -302,6 +306,8 @@ async def _run_and_store(
     elif (refusal := find_disarmed_refusal(session, experiment)) is not None:
         state.refusal = refusal  # a campaign needs a run, by which it is interrupted and later resumed
         await audit_refusal(session, experiment, refusal)
+    elif (refusal := await _wait_for_application(session)) is not None:
+        state.refusal = refusal
     elif not has_own_lab and not await _may_widen(db, experiment):
         smaller = experiment.widens or experiment.title
         state.refusal = Refusal(
@@ -325,7 +331,7 @@ async def _run_and_store(
         ended_wall=time.time(),
         environments=await context.list_environments(),
         rerun_command=_build_rerun_command(session, experiment, _name_source(experiment), scratch),
-        how=_describe_conditions(session),
+        how=describe_conditions(session),
         record=str(record.path) if record else "",
     )
     run = replace(evaluate_run(state, setting), versions=versions, repeats=repeats)
@@ -346,9 +352,17 @@ async def _run_and_store(
     return run
 
 
+async def _wait_for_application(session: Session) -> Refusal | None:
+    try:
+        await session.application.wait_until_ready()
+    except NotReadyError as error:
+        return Refusal(NOT_READY, "; its last line: ".join((str(error), *error.output[-1:])))
+    return None
+
+
 async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -> None:
     evidence = await collect_evidence(lab, {*run.intended, *run.deviated})
-    scratch = await _find_scratch(session)
+    scratch = await find_scratch(session)
     if scratch is not None and any(FAULTS[step.kind].destroys_data for step in run.experiment.method if step.injects):
         # The servers that run now are those of the fresh lab.
         evidence = replace(evidence, logs={**evidence.logs, **await asyncio.to_thread(read_destroyed_logs, scratch)})
@@ -360,7 +374,8 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
 
 
-async def _find_scratch(session: Session) -> ScratchRecord | None:
+async def find_scratch(session: Session) -> ScratchRecord | None:
+    """Return the record of the session's lab; None if that is no scratch lab."""
     actor = session.resources.actor
     assert actor is not None, "an experiment needs something to act through"
     try:
@@ -381,15 +396,7 @@ def _name_source(experiment: Experiment) -> str:
 
 def _build_rerun_command(session: Session, experiment: Experiment, source: str, scratch: ScratchRecord | None) -> str:
     """Return the command that repeats the run on a cluster of the same kind: a simulated run is never repeated live."""
-    words = ["chaos-console experiment run", shlex.quote(source)]
-    if session.resources.embedded:
-        words += ["--sim", *_build_seed_option(session), f"--speed {session.resources.clock.speed:g}"]
-    elif scratch is not None and scratch.is_temporary:
-        words.append(format_place(scratch))
-    elif scratch is not None:
-        words.append("--live")
-    else:
-        words += ["--live", f"--project {shlex.quote(session.resources.project)}"]
+    words = ["chaos-console experiment run", shlex.quote(source), *list_cluster_options(session, scratch)]
     words += list_runtime_options(experiment)
     if experiment.consistency:
         words.append("--consistency")
@@ -397,7 +404,27 @@ def _build_rerun_command(session: Session, experiment: Experiment, source: str, 
             words.append("--raw")
     if experiment.max_targets > 1:
         words.append(f"--limit {experiment.max_targets}")
-    return " ".join(words)
+    return " ".join([*words, *list_application_options(session.application.settings)])
+
+
+def list_cluster_options(session: Session, scratch: ScratchRecord | None) -> list[str]:
+    """Return the options that choose a cluster of the same kind as the session's."""
+    if session.resources.embedded:
+        return ["--sim", *_build_seed_option(session), f"--speed {session.resources.clock.speed:g}"]
+    if scratch is not None:
+        return [format_place(scratch) if scratch.is_temporary else "--live"]
+    return ["--live", f"--project {shlex.quote(session.resources.project)}"]
+
+
+def list_application_options(application: ApplicationSettings | None) -> list[str]:
+    """Return the options that name this application, without secrets. They end a command line."""
+    if application is None:
+        return []
+    words = ["--url", application.url] if application.url else ["--check", application.check]
+    words += ["--within", f"{application.within:g}s"]
+    if application.command:
+        words += ["--", *application.command]
+    return [shlex.quote(word) for word in clean_structure(words)]
 
 
 def list_runtime_options(experiment: Experiment) -> list[str]:
@@ -423,7 +450,8 @@ def _build_seed_option(session: Session) -> list[str]:
     return [f"--seed {actor.policy.seed}"] if actor is not None and actor.policy.seed is not None else []
 
 
-def _describe_conditions(session: Session) -> str:
+def describe_conditions(session: Session) -> str:
+    """Return the console's version, the seed and the speed."""
     speed = session.resources.clock.speed
     speed_note = (
         f", {speed:g} times as fast as real time: this machine's own delays count {speed:g}-fold" if speed > 1 else ""

@@ -21,14 +21,15 @@ from itertools import pairwise
 from msgspec import Struct
 
 from console.model.component_status import Links, LinkState
-from console.ui.styled_text import Line, Span, clip, measure_width, wrap
+from console.ui.styled_text import Line, Span, clip, get_plain_text, measure_width, wrap
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
 from .cell_grid import CELL_SIZES, draw_cells, fit_grid
-from .nodes import EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
+from .nodes import APPLICATION_TITLE, EMPTY_CELL, MapContent, Node, find_worse_link, join_labels
 
 MIN_BOX_WIDTH = 12  # the longest word of a status between two walls
 MAX_BOX_WIDTH = 48
+APPLICATION_WIDTH = 21
 MIN_GAP = 1  # for the mark of a link
 GOOD_GAP = 3
 MAX_GAP = 9
@@ -58,6 +59,7 @@ class BoxPlan(Struct, frozen=True):
     detail_rows: int  # for the detail of a status; without such a row, it takes one of the regions' rows
     stem_rows: int  # for the link of each box to PD, and as many for that to the clients
     has_ring: bool
+    frame_rows: int = 0  # of the application's box; without them it is one line
 
     @property
     def box_rows(self) -> int:
@@ -92,7 +94,9 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     cells = max(1, *(len(node.cells) for node in content.nodes))
     # The spare rows go to the parts in the order of their worth.
     ring_rows = min(1, spare) if tiers == 1 and in_row > 2 else 0
-    rows_per_tier = (spare - ring_rows) // tiers
+    has_frame = content.application is not None and tiers == 1 and spare - ring_rows >= FRAME_ROWS
+    frame_rows = FRAME_ROWS if has_frame else 0
+    rows_per_tier = (spare - ring_rows - frame_rows) // tiers
     inner_width = width - 2
     grid = fit_grid(cells, inner_width, rows_per_tier)  # which leaves a row for the detail
     is_spaced = grid is not None and grid.size is not CELL_SIZES[-1]
@@ -106,10 +110,11 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     detail_rows = min(1, rows_per_tier - (region_rows - 1))
     rows_per_tier -= region_rows - 1 + detail_rows
     stem_rows = min(MAX_STEM_ROWS, rows_per_tier // 2)
-    used_rows = ring_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
+    used_rows = ring_rows + frame_rows + tiers * (region_rows - 1 + detail_rows + 2 * stem_rows)
     left = rail + (columns - rail - in_row * width - (in_row - 1) * gap) // 2
     has_ring = ring_rows > 0 or tiers > 1
-    return BoxPlan(in_row, width, gap, left, (spare - used_rows) // 2, region_rows, detail_rows, stem_rows, has_ring)
+    top = (spare - used_rows) // 2
+    return BoxPlan(in_row, width, gap, left, top, region_rows, detail_rows, stem_rows, has_ring, frame_rows)
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
@@ -132,16 +137,40 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
         _draw_double_ring(canvas, content, plan, range(link_row, link_row + tier_rows + 2))
         _draw_tier(canvas, content, lower, plan, clients_row + 1, (Links.CLIENTS, Links.PD))
     elif plan.has_ring:
-        _draw_ring(
-            canvas, content, range(plan.left - 1, plan.lefts[-1] + plan.width + 1), range(link_row, clients_row + 2)
-        )
+        ring_columns = range(plan.left - 1, plan.lefts[-1] + plan.width + 1)
+        _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.frame_rows + 2))
     _draw_tier(canvas, content, upper, plan, pd_bus, (Links.PD, Links.CLIENTS))
+    if plan.frame_rows:
+        _draw_application(canvas, content, plan, middle, clients_row)
+        return
     room = canvas.columns - RING_COLUMNS - (RAIL_COLUMNS if lower else 0)
     clients = content.fit_clients(room)
     servers = join_labels(content.servers, room - measure_width(clients) - 3, (" ", "t"))
     if servers:
         servers.append(("", ((" ─ ", LINE_STYLE),)))
     _write_centred(canvas, middle, clients_row, [*servers, ("", clients)])
+
+
+def _draw_application(canvas: Canvas, content: MapContent, plan: BoxPlan, middle: int, top: int) -> None:
+    """Draw the application's box, with the servers that have none on its left, and the transactions on its right."""
+    assert content.application is not None
+    text, tone = content.application
+    is_well = tone == "ok"
+    top_left, top_right, bottom_left, bottom_right, edge, wall = tuple((_PLAIN_WALLS if is_well else _HEAVY_WALLS)[:6])
+    style = "dim" if is_well else tone
+    left = middle - APPLICATION_WIDTH // 2
+    inner_width = APPLICATION_WIDTH - 2
+    canvas.write(left, top, (top_left + edge * inner_width + top_right, style))
+    _write_centred(canvas, middle, top, [("", ((APPLICATION_TITLE, "strong"),))])
+    canvas.write(left, top + 1, (wall, style), (clip(text, inner_width).center(inner_width), tone), (wall, style))
+    canvas.write(left, top + 2, (bottom_left + edge * inner_width + bottom_right, style))
+    room = left - plan.left - 2
+    for y, part in enumerate(wrap(get_plain_text(content.transactions), max(1, room))[:3], top):
+        canvas.write(left + APPLICATION_WIDTH + 1, y, (part, "bad"))
+    x = plan.left + 1
+    for name, label in join_labels(content.servers, room, (" ", "t")):
+        canvas.write(x, top + 1, *label, name=name)
+        x += measure_width(label)
 
 
 def _draw_tier(

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
+from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
 from console.model.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.component import Role, natural_sort_key
@@ -24,11 +25,12 @@ from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
-from console.ui.styled_text import Line, Span, clean_text, cut, join_parts, line, measure_width
+from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, cut, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph, choose_status_tone
 
 from .canvas import INJECTED_MARK
 
+APPLICATION_TITLE = " application "
 MAX_SINGLE_STORES = 6  # more are grouped by zone or by host
 MAX_COUNTED_WORD = 8  # characters of a status that leave room for a count in the narrowest box
 _MAX_COUNTED_CELLS = 120  # more than a box can show
@@ -99,6 +101,8 @@ class MapContent(Struct, frozen=True):
     clients: tuple[Line, ...]  # its forms, the longest first
     injected_cuts: frozenset[frozenset[str]]  # the pairs of stores between which a cut was injected
     leaderless: int | None  # regions; None without a present list of all of them
+    transactions: Line = EMPTY_LINE  # that none can begin, while that is so
+    application: Span | None = None  # what the user's application does; its box stands in place of the clients
 
     def fit_clients(self, width: int) -> Line:
         """Return the longest form of the clients' line that fits; the last one is cut if none does."""
@@ -171,12 +175,15 @@ class MapReader:
         members = evaluate_components(cluster, Role.PD)
         regions = self._regions
         is_leaderless = cluster.leader in self._status.lost
+        application = self._describe_application()
         return MapContent(
             pd_title=line(("PD ", "strong"), ("(no leader) " if is_leaderless else "", "bad")),
             members=tuple(self._build_label(health.name, health) for health in members),
             nodes=tuple(self._build_nodes(max_nodes)),
             servers=tuple(self._build_label(name, None) for name in list_plain_servers(cluster)),
-            clients=self._describe_clients(),
+            clients=self._describe_clients() if application is None else self._draw_application(application),
+            transactions=self._describe_transactions(),
+            application=application,
             injected_cuts=self._cuts,
             leaderless=None if regions is None else sum(health.leader is None for health in regions),
         )
@@ -287,6 +294,27 @@ class MapReader:
         is_injected = not self._injected.isdisjoint(names)
         return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)
 
+    def _describe_application(self) -> Span | None:
+        application = self._cluster.application
+        state = self._status.client_state
+        if application is None:
+            return None
+        if state is not None and state.brief:
+            return (state.brief.removeprefix("app "), IMPACT_TONES[state.impact])
+        if self._status.is_unknown:
+            return ("unknown", "dim")
+        return ("serves", "ok") if application.phase is ApplicationPhase.RUNNING else ("not ready yet", "warn")
+
+    def _draw_application(self, words: Span) -> tuple[Line, ...]:
+        """Return its box in one line, with and without the state of transactions."""
+        box = line(("[", words[1]), (APPLICATION_TITLE, "strong"), words, (" ]", words[1]))
+        transactions = self._describe_transactions()
+        return (line(*box, " ", *transactions), box) if transactions else (box,)
+
+    def _describe_transactions(self) -> Line:
+        state = self._status.transaction_state
+        return EMPTY_LINE if state is None else line((state.summary, IMPACT_TONES[state.impact]))
+
     def _describe_clients(self) -> tuple[Line, ...]:
         loads = list_components(self._cluster, Role.LOAD)
         mark = INJECTED_MARK if self._injected.intersection(loads) else ""
@@ -298,12 +326,11 @@ class MapReader:
             _describe_service(self._view, self._status) if component_status is None else _name_status(component_status)
         )
         clients = join_parts([head, line(words)], 1000, (": ", "dim"))
-        transactions = self._status.transaction_state
-        if transactions is None:
+        transactions = self._describe_transactions()
+        if not transactions:
             return (clients,)
-        stall = (transactions.summary, IMPACT_TONES[transactions.impact])
-        brief_form = line(*head, (": ", "dim"), stall) if self._status.client_state is None else clients
-        return line(*clients, (" · ", "dim"), stall), brief_form
+        brief_form = line(*head, (": ", "dim"), *transactions) if self._status.client_state is None else clients
+        return line(*clients, (" · ", "dim"), *transactions), brief_form
 
 
 def _describe_leaders(count: int | None) -> str:

@@ -101,7 +101,7 @@ def find_open_diagnosis(view: View) -> Diagnosis | None:
     if cause.reverted is None:
         chosen_author = _choose_author(view)
         return chosen_author and replace(chosen_author, severity=status.raise_severity(chosen_author.severity))
-    clients = f" {status.client_state.summary.capitalize()}." if status.client_state is not None else ""
+    clients = "" if status.client_state is None else f" {status.client_state.summary.capitalize()}."
     headline = cause.diagnosis.past_headline.replace(
         LASTED_BLANK, format_duration(cause.reverted - cause.incident.began)
     )

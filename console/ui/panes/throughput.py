@@ -7,6 +7,7 @@ from collections import Counter, deque
 
 from msgspec.structs import replace
 
+from console.model.application_stats import is_serving
 from console.model.client_stats import find_shown_round
 from console.model.cluster import Cluster, Interval
 from console.model.cluster_status import build_cluster_status
@@ -32,7 +33,7 @@ from console.ui.status_words import (
     find_stalest_source,
     measure_silence_s,
 )
-from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line
+from console.ui.styled_text import EMPTY_LINE, Line, clean_text, join_parts, line
 from console.ui.widgets.chart import (
     AXIS_WIDTH,
     CHART_REACH_S,
@@ -53,6 +54,7 @@ MIN_TWO_CHART_ROWS = 20  # rows from which latency gets its own chart
 MIN_CHART_COLUMNS = 20
 TITLE_WIDTH = 18  # of the pane's name in its frame
 _ERROR_WORDS = {FAILED_AT_ONCE: "refused or broken off", TIMED_OUT: "timed out", OTHER_ERROR: "about PD"}
+_LABEL_BY_COUNTER = {"check": "of the check's clients", "application": "probes of the application"}
 WHOSE_READS = "by the console's own reads"
 SPARKLINE_WIDTH = 20
 MAX_SCRAPES = 600  # scrapes; there is one every five seconds
@@ -129,7 +131,7 @@ class Throughput(Pane):
         if state in (LoadState.SERVED, LoadState.SQL) or state is LoadState.ZERO:
             source_label = state.value
         else:
-            source_label = "of the check's clients" if self.view.cluster.workload.by_check else ""
+            source_label = _LABEL_BY_COUNTER.get(self.view.cluster.workload.counted_by, "")
         rate = self._build_rate(last, UNIT_BY_STATE.get(state, "ops/s"))
         failed = line((f"{format_count(last.errors)} failed", "bad")) if last.errors else EMPTY_LINE
         latencies = self._list_latencies(last) if last.count else []  # those of no request would look healthy
@@ -213,6 +215,8 @@ class Throughput(Pane):
         """Return the servers' count beside the own reads, why those are missing, or the client's connection errors."""
         cluster = self.view.cluster
         load = cluster.workload
+        if cluster.application is not None and cluster.application.error and not is_serving(cluster.application):
+            return [line(("last failed probe: ", "dim"), (clean_text(cluster.application.error), "warn"))]
         if find_shown_round(cluster) is not None:
             last = self._read_last_interval()
             if last is None or not last.count or not load.by_stores:

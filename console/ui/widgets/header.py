@@ -97,7 +97,7 @@ def _build_state(view: View) -> Line:
     if view.is_opinion_hidden and state.impact < Impact.SLOWED:
         return ()
     style = "chip-quiet" if state.impact is Impact.NONE else f"chip-{IMPACT_TONES[state.impact]}"
-    words = state.summary.upper()
+    words = (state.brief or state.summary).upper()
     if words.endswith((" S", " MIN", " H")):
         head, _, unit = words.rpartition(" ")
         words = f"{head} {unit.lower()}"

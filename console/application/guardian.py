@@ -1,0 +1,124 @@
+"""Runs a program, and ends it with all its descendants as soon as the standard input closes.
+
+The console holds the other end of that pipe, so the kernel closes it however the console ends. The guardian exits with
+the program's exit code, or with 128 + n after signal n.
+
+    python -I -S guardian.py USER PROGRAM [ARGUMENT ...]
+
+USER is `UID:GID:GROUP,GROUP` or empty. Each probe by a command starts a guardian, so it imports only what is small.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import select
+import signal
+import sys
+import time
+import warnings  # noqa: F401 - `os.execvp` needs it, and the user may have no right to read the modules of this Python
+
+GRACE_S = 2.0  # from SIGTERM to SIGKILL
+POLL_S = 0.02
+NOT_STARTED = 127
+_PR_SET_PDEATHSIG = 1
+_PR_SET_CHILD_SUBREAPER = 36
+_ENDING_SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
+
+
+def run_guarded(user: str, command: list[str]) -> int:
+    """Run a command until it ends or has to, and return its exit code."""
+    _control_process(_PR_SET_CHILD_SUBREAPER, 1)  # an orphan becomes a child of this process, also after `setsid`
+    signals, wakeup = os.pipe()
+    os.set_blocking(wakeup, False)
+    signal.set_wakeup_fd(wakeup)
+    for number in (signal.SIGCHLD, *_ENDING_SIGNALS):
+        signal.signal(number, lambda *_: None)
+    program = os.fork()
+    if program == 0:
+        _become_program(user, command)
+    with contextlib.suppress(OSError):  # the program has done it already
+        os.setpgid(program, program)
+    code = _wait_for_end(program, signals)
+    _end_descendants(program)
+    return code
+
+
+def _control_process(option: int, value: int) -> None:
+    """Call `prctl`. Without it, as on macOS, only the program's own process group is ended."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
+
+
+def _become_program(user: str, command: list[str]) -> None:
+    try:
+        os.setpgid(0, 0)
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and a program would inherit that
+        if user:
+            uid, gid, groups = user.split(":")
+            os.setgroups([int(group) for group in groups.split(",") if group])
+            os.setgid(int(gid))
+            os.setuid(int(uid))
+        _control_process(_PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of the user would clear it
+        os.execvp(command[0], command)  # noqa: S606 - the user's own command, without a shell
+    except OSError as error:
+        os.write(2, f"{command[0]}: {error.strerror}\n".encode(errors="replace"))
+    finally:
+        os._exit(NOT_STARTED)
+
+
+def _wait_for_end(program: int, signals: int) -> int:
+    while True:
+        readable, _, _ = select.select([0, signals], [], [])
+        if 0 in readable or set(os.read(signals, 4096)).intersection(_ENDING_SIGNALS):
+            return 128 + signal.SIGTERM
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+            if ended[0] == program:
+                code = os.waitstatus_to_exitcode(ended[1])
+                return code if code >= 0 else 128 - code
+
+
+def _end_descendants(program: int) -> None:
+    deadline = time.monotonic() + GRACE_S
+    if _has_children():
+        _signal_all(program, signal.SIGTERM)
+    while _has_children():
+        time.sleep(POLL_S)
+        if time.monotonic() > deadline:
+            _signal_all(program, signal.SIGKILL)
+    if sys.platform != "linux":
+        _signal_all(program, signal.SIGKILL)
+
+
+def _has_children() -> bool:
+    """Reap the children that have ended, and return whether any is left."""
+    try:
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            continue
+    except ChildProcessError:
+        return False
+    return True
+
+
+def _signal_all(program: int, number: int) -> None:
+    for target in _list_descendants() if sys.platform == "linux" else [-program]:
+        with contextlib.suppress(OSError):  # it has ended meanwhile
+            os.kill(target, number)
+
+
+def _list_descendants() -> list[int]:
+    children_by_parent: dict[int, list[int]] = {}
+    for name in filter(str.isdecimal, os.listdir("/proc")):
+        with contextlib.suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
+            parent = int(file.read().rpartition(b")")[2].split()[1])
+            children_by_parent.setdefault(parent, []).append(int(name))
+    family = [os.getpid()]
+    for process in family:
+        family += children_by_parent.pop(process, [])
+    return family[1:]
+
+
+if __name__ == "__main__":
+    sys.exit(run_guarded(sys.argv[1], sys.argv[2:]))

@@ -1,0 +1,57 @@
+"""The output of a program: its last lines, and those that tell of a panic. All of it is untrusted text."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+
+from console.model.text import clean_line, clean_lines
+from console.tikv.crash_log import is_runtime_end
+
+MAX_LINE_BYTES = 2000
+KEPT_LINES = 200  # more than are shown, so that a secret of many lines is still whole when it is redacted
+SHOWN_LINES = 15
+SHOWN_LENGTH = 300
+MAX_NEW_PANICS = 3  # between two calls of `take_panics`
+# A panic that is caught, or that a logger has put behind its own prefix: of Rust, of Go, of PyO3, of Java's threads.
+_PANIC = re.compile(r"panicked at |\bpanic(?:: | serving )|PanicException|Exception in thread ")
+
+
+class ProgramOutput:
+    """Takes the bytes of standard output and error as they come."""
+
+    def __init__(self) -> None:
+        self._lines: deque[str] = deque(maxlen=KEPT_LINES)
+        self._partial_line = b""
+        self._panics: list[str] = []
+        self._awaits_message = False  # Rust writes the message of a panic on the line after its place
+
+    def add_bytes(self, piece: bytes) -> None:
+        """Add a piece of the output. Of a long line only the beginning is kept."""
+        *lines, rest = (self._partial_line + piece).split(b"\n")
+        self._partial_line = rest[:MAX_LINE_BYTES]
+        for line in lines:
+            self._add_line(line[:MAX_LINE_BYTES].decode(errors="replace").rstrip())
+
+    def _add_line(self, line: str) -> None:
+        if not line:
+            return
+        self._lines.append(line)
+        if self._awaits_message:
+            self._panics[-1] += f" {line}"
+            self._awaits_message = False
+        elif len(self._panics) < MAX_NEW_PANICS and (_PANIC.search(line) or is_runtime_end(line)):
+            self._panics.append(line)
+            self._awaits_message = line.endswith(":")
+
+    def take_panics(self) -> tuple[str, ...]:
+        """Return the lines about panics since the last call, printable and without secrets."""
+        panics = tuple(clean_line(line, SHOWN_LENGTH) for line in self._panics)
+        self._panics.clear()
+        self._awaits_message = False
+        return panics
+
+    def list_last_lines(self) -> tuple[str, ...]:
+        """Return the end of the output, printable and without secrets."""
+        lines = [*self._lines, self._partial_line.decode(errors="replace")]
+        return tuple(line for line in clean_lines(lines, SHOWN_LENGTH) if line.strip())[-SHOWN_LINES:]

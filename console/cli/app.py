@@ -1,0 +1,266 @@
+"""The command `app test`: play the faults that break clients, and say whether the user's application survives."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import textwrap
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+from msgspec import Struct, to_builtins
+
+from console.experiments.application_verdict import (
+    APPLICATION_FAULTS,
+    ApplicationFault,
+    FaultTrial,
+    Survival,
+    choose_exit_code,
+    list_advice,
+)
+from console.faults.guard import describe_disarmed
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.faults.scratch.record import find_running_record
+from console.model.exit_codes import ExitCode
+from console.model.scratch import ScratchSpec
+from console.model.text import clean_line, format_duration
+from console.model.view import View
+from console.reports.results import Results
+from console.session.options import Options
+from console.storage import StorageError
+from console.storage.runs import find_run
+
+from .application_options import (
+    ApplicationCommand,
+    application_options,
+    build_application_options,
+    build_unready_failure,
+)
+from .common import (
+    CommandError,
+    build_not_found_failure,
+    cluster_options,
+    emit_json,
+    print_table,
+    run_async,
+    run_session,
+)
+from .result_output import collect_results, result_options
+from .scratch import build_request, open_own_lab, place_options
+
+MAX_TEXT_COLUMNS = 100
+_FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
+
+
+class _TestResult(Struct, frozen=True):
+    trials: list[FaultTrial]
+    view: View  # the last one
+
+
+@click.group()
+def app() -> None:
+    """Test whether your application survives the faults of its cluster."""
+
+
+@app.command("test", cls=ApplicationCommand)
+@application_options
+@click.option(
+    "--only", multiple=True, metavar="FAULT[,FAULT]", help=f"Play only these faults: {', '.join(_FAULT_NAMES)}."
+)
+@place_options
+@click.option("--version", metavar="V", default="", help="Start the scratch lab with this version of PD and TiKV.")
+@click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
+@result_options
+@cluster_options
+def test_application(junit: Path | None, html: Path | None, **given: Any) -> int:
+    """Play the faults that break clients, and say whether your application survives each.
+
+    It starts a scratch lab unless a cluster is named, and PROGRAM with PD's addresses in PD_ENDPOINTS. Without a
+    PROGRAM it probes one that runs already. All faults take about ten minutes.
+
+    Exit 0 it survived, 1 it did not, 3 refused by a safety rule, 4 a revert is not COMPLETE, 6 not ready or not judged.
+
+    \b
+    Examples:
+      chaos-console app test --url http://127.0.0.1:8080/order -- python shop.py
+      chaos-console app test --tiup lab --check './order.sh' --only pd-leader-pause
+      chaos-console app test --url sim:stuck --speed 2     on the simulator
+    """
+    return collect_results("app test", junit, html, lambda results: _test_and_print(results, **given))
+
+
+def _test_and_print(
+    results: Results,
+    *,
+    only: Sequence[str],
+    programs: str | None,
+    in_docker: bool,
+    version: str,
+    as_json: bool,
+    **given: Any,
+) -> int:
+    faults = _choose_faults(only)
+    options = build_application_options(**given, own=True, is_required=True)
+    if options.pd:
+        raise CommandError("--pd observes only; a test needs something to act through", ExitCode.USAGE)
+    if options.read_only:
+        raise CommandError("READ_ONLY: a read-only console injects nothing", ExitCode.REFUSED)
+    lab = _request_lab(options, programs, version, in_docker=in_docker)
+    result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(only)))
+    code = choose_exit_code(result.trials)
+    if as_json:
+        emit_json(_to_data(options, result, code))
+    else:
+        _print_result(result)
+    return code
+
+
+def _choose_faults(only: Sequence[str]) -> list[ApplicationFault]:
+    """Return the faults that `--only` names, in their usual order; all without it. Raises CommandError."""
+    names = {name.strip() for value in only for name in value.split(",")}
+    for name in sorted(names.difference(_FAULT_NAMES)):
+        raise build_not_found_failure("fault of `app test` called", name, _FAULT_NAMES)
+    return [fault for fault in APPLICATION_FAULTS if fault.name in names or not names]
+
+
+def _request_lab(options: Options, programs: str | None, version: str, *, in_docker: bool) -> ScratchRequest | None:
+    """Return the scratch lab to start; None for a cluster that is named, or the lab of `up --scratch`.
+
+    Raises CommandError.
+    """
+    assert options.application is not None
+    is_wanted = programs is not None or in_docker or bool(version)
+    is_named = options.sim is not None or bool(options.project or options.wanted_address)
+    if is_wanted and (options.sim is not None or options.project or options.address):
+        raise CommandError("the test starts a scratch lab of its own, so no other cluster can be named", ExitCode.USAGE)
+    if not is_wanted and (is_named or find_running_record() is not None):
+        return None
+    if not options.application.command:
+        remedy = "name its cluster (--live, --project, --local, --tiup, --kube), or give its command after `--`"
+        raise CommandError(f"an application that runs already cannot use a new scratch lab: {remedy}", ExitCode.USAGE)
+    return build_request(ScratchSpec(version=version), programs, in_docker=in_docker)
+
+
+async def _run_test(
+    options: Options,
+    lab: ScratchRequest | None,
+    faults: Sequence[ApplicationFault],
+    results: Results,
+    *,
+    is_chosen: bool,
+) -> _TestResult:
+    """Raises CommandError."""
+    from console.experiments.runs.application_test import ApplicationTest
+    from console.session.application_controller import NotReadyError
+
+    async with contextlib.AsyncExitStack() as stack:
+        if lab is not None:
+            options = await stack.enter_async_context(open_own_lab(lab, options))
+        session = await stack.enter_async_context(run_session(options, "the test has ended"))
+        if session.resources.read_only:
+            raise CommandError(f"READ_ONLY: {session.resources.read_only}", ExitCode.REFUSED)
+        if disarmed := session.view().disarmed:
+            raise CommandError(f"DISARMED: {describe_disarmed(disarmed)}", ExitCode.REFUSED)
+
+        def print_step(step: str, detail: str) -> None:
+            minutes, seconds = divmod(int(session.now()), 60)
+            click.echo(f"{minutes:3}:{seconds:02}  {step:<12} {clean_line(detail, 500)}", err=True)
+
+        test = ApplicationTest(session, options.home, print_step)
+        trials = list[FaultTrial]()
+        try:
+            print_step("waiting", f"for the application, on the {session.resources.mode.value} cluster")
+            await test.prepare()
+            async for trial in test.play_faults(faults, is_chosen=is_chosen):
+                print_step("verdict", f"{trial.verdict.value}: {trial.reason}")
+                trials.append(trial)
+                if trial.run and (stored_run := await find_run(session.resources.database, trial.run)):
+                    results.add_run(stored_run, trial.fault)
+                else:
+                    _add_unplayed(results, trial)
+        except NotReadyError as error:
+            raise build_unready_failure(error) from error
+        except StorageError as error:
+            raise CommandError(f"the test could not be stored: {error}", ExitCode.NOT_RUN) from error
+        return _TestResult(trials, session.view())
+
+
+def _add_unplayed(results: Results, trial: FaultTrial) -> None:
+    results.left_out.append((trial.fault, trial.reason))
+    if trial.exit_code != ExitCode.OK:
+        results.problem = f"{trial.fault}: {trial.reason}"
+        results.problem_code = trial.exit_code
+
+
+def _to_data(options: Options, result: _TestResult, code: ExitCode) -> dict[str, Any]:
+    assert options.application is not None
+    return {
+        "project": result.view.project,
+        "mode": result.view.mode.value,
+        "application": to_builtins(options.application),
+        "faults": [{**to_builtins(each), "longest_stall_s": round(each.longest_stall_s, 1)} for each in result.trials],
+        "advice": list_advice(result.trials),
+        "record": result.view.record_path or None,
+        "exit_code": code,
+    }
+
+
+def _print_result(result: _TestResult) -> None:
+    from console.ui.closing_card import ClosingCard
+
+    columns = shutil.get_terminal_size().columns
+    if (card := ClosingCard(result.view)).has_content:
+        click.echo(f"\n{card.format_text(columns)}\n")
+    print_table(map(_build_row, result.trials), ("fault", "cluster back", "app back", "app stall", "verdict"))
+    for trial in result.trials:
+        _print_details(trial, columns)
+    if advice := list_advice(result.trials):
+        click.echo("\nWhat to try")
+        for sentence in advice:
+            _print_wrapped(sentence, columns, "- ")
+
+
+def _build_row(trial: FaultTrial) -> tuple[str, ...]:
+    verdict = trial.verdict.value + (", with a panic" if trial.panics and trial.verdict is Survival.SURVIVED else "")
+    if trial.reverted_s is None:
+        return trial.fault, "-", "-", "-", verdict
+    stall = format_duration(trial.longest_stall_s) if trial.stalls else "none"
+    return trial.fault, _format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall, verdict
+
+
+def _format_return(seconds: float | None) -> str:
+    if seconds is None:
+        return "not back"
+    return f"after {format_duration(seconds)}" if seconds else "no outage"
+
+
+def _print_details(trial: FaultTrial, columns: int) -> None:
+    """Print what the row of a fault cannot tell."""
+    if trial.verdict is Survival.SURVIVED and not trial.panics:
+        return
+    click.echo()
+    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (trial.reason, trial.control)))}.", columns)
+    if trial.error and trial.verdict.is_blame and not trial.output:
+        _print_wrapped(f"last failed probe: {trial.error}", columns, "  ")
+    for panic in trial.panics:
+        _print_wrapped(f"it printed: {panic}", columns, "  ")
+    if trial.output:
+        click.echo("\n  | ".join(("  the end of its output:", *trial.output)))
+    if trial.run:
+        click.echo(f"  report: chaos-console experiment report {trial.run}")
+
+
+def _print_wrapped(text: str, columns: int, indent: str = "") -> None:
+    width = min(columns, MAX_TEXT_COLUMNS)
+    later_indent = " " * len(indent) + ("" if indent.strip() else "  ")
+    lines = textwrap.wrap(
+        text,
+        width,
+        initial_indent=indent,
+        subsequent_indent=later_indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    click.echo("\n".join(lines))

@@ -1,0 +1,95 @@
+"""The fold of the application's probes. Once one has passed, their seconds are the intervals of the workload."""
+
+from __future__ import annotations
+
+import math
+from itertools import pairwise
+
+import msgspec
+from msgspec.structs import replace
+
+from console.model.application import ApplicationReport, ApplicationState, Panic, Period
+from console.model.application_stats import MIN_STALL_S
+from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
+from console.model.observation import Observation
+
+from .workload import MAX_INTERVALS
+
+MAX_PROBES_PER_REPORT = 1000
+MAX_STALLS = 200
+MAX_FAILURES = 2400  # ten minutes of probes
+MAX_PANICS = 50
+MAX_SPENT_US = 2**63
+
+
+def fold_report(cluster: Cluster, obs: Observation) -> Cluster:
+    """Fold `report`. One with impossible figures is left out, so that its second counts as not measured."""
+    try:
+        report = msgspec.convert(obs.data, ApplicationReport)
+    except msgspec.ValidationError:
+        return cluster
+    if not _is_possible(report):
+        return cluster
+    application = _add_report(cluster.application, report, obs.t)
+    if application.last_pass is None:
+        return replace(cluster, application=application)
+    return replace(cluster, application=application, workload=_add_interval(cluster.workload, report, obs.t))
+
+
+def keep_application_count(before: Cluster, after: Cluster) -> Cluster:
+    """Return the cluster after another source's observation. Beside the application, only its complaints count."""
+    if not before.workload.by_application or after.workload is before.workload:
+        return after
+    return replace(after, workload=replace(before.workload, complaints=after.workload.complaints))
+
+
+def _is_possible(report: ApplicationReport) -> bool:
+    ages = (*report.passed, *report.failed, report.waited_s)
+    return (
+        0.001 <= report.seconds < math.inf
+        and 0 < report.within_s < math.inf
+        and 0 <= report.spent_us < MAX_SPENT_US
+        and len(ages) <= MAX_PROBES_PER_REPORT
+        and all(0 <= age < math.inf for age in ages)
+    )
+
+
+def _add_report(before: ApplicationState | None, report: ApplicationReport, t: float) -> ApplicationState:
+    before = before or ApplicationState(report.phase, report.within_s, t, t)
+    passes = sorted(t - age for age in report.passed)
+    if before.last_pass is not None:
+        passes.insert(0, before.last_pass)
+    gaps = (Period(began, ended) for began, ended in pairwise(passes))
+    # Before it was ready for the first time, a failed probe is no outage.
+    new_failures = [t - age for age in report.failed if before.last_pass is not None]
+    return ApplicationState(
+        phase=report.phase,
+        within_s=report.within_s,
+        t=t,
+        decided_until=t - report.waited_s,
+        last_pass=max(passes, default=None),
+        stalls=(*before.stalls, *(gap for gap in gaps if gap.seconds > MIN_STALL_S))[-MAX_STALLS:],
+        failures=tuple(sorted([*before.failures, *new_failures])[-MAX_FAILURES:]),
+        error=report.error or before.error,
+        panics=(*before.panics, *(Panic(t, text) for text in report.panics))[-MAX_PANICS:],
+        end=report.end,
+    )
+
+
+def _add_interval(load: Workload, report: ApplicationReport, t: float) -> Workload:
+    if not load.by_application:
+        # The second in which it became ready tells no rate.
+        counters = SummaryCounters(restarts=load.counters.restarts + 1)
+        return Workload(counters=counters, last_summary=t, by_application=True)
+    count = len(report.passed)
+    interval = Interval(
+        t=t,
+        seconds=report.seconds,
+        count=count,
+        ops=count / report.seconds,
+        mean_us=report.spent_us / count if count else None,
+        errors=len(report.failed),
+        p99_us=None,
+        spent_us=report.spent_us,
+    )
+    return replace(load, intervals=(*load.intervals, interval)[-MAX_INTERVALS:], last_summary=t)

@@ -1,0 +1,200 @@
+"""The faults of `app test`, and the verdict on the application under each (docs/applications.md). It has no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from console.model.application import ApplicationState, Period
+from console.model.application_stats import (
+    clip_periods,
+    find_cluster_return,
+    is_serving,
+    list_cluster_outages,
+    list_outages,
+    list_stalls,
+    measure_fault_lag,
+    measure_lag,
+)
+from console.model.cluster import Cluster
+from console.model.exit_codes import ExitCode
+from console.model.fault import Outcome
+from console.model.text import format_duration, join_words
+from console.model.vocabulary import FaultWord
+
+BUSIEST_STORE = ""  # stands for the store that counts most requests, which leads the application's keys
+MAX_QUOTED_PANICS = 3
+
+
+class ApplicationFault(Struct, frozen=True):
+    """One of the faults that break clients."""
+
+    name: str
+    title: str
+    kind: FaultWord
+    selector: str
+    fails_over: bool = True  # the cluster serves again while the fault lasts
+    needs_scratch: bool = False  # it takes every server away
+
+
+APPLICATION_FAULTS = (
+    ApplicationFault("store-kill", "a store is killed", FaultWord.KILL, BUSIEST_STORE),
+    ApplicationFault("store-pause", "a store is frozen", FaultWord.PAUSE, BUSIEST_STORE),
+    ApplicationFault("store-partition", "a store is cut off", FaultWord.PARTITION, BUSIEST_STORE),
+    ApplicationFault("pd-leader-kill", "PD's leader is killed", FaultWord.KILL, "pd-leader"),
+    ApplicationFault("pd-leader-pause", "PD's leader is frozen", FaultWord.PAUSE, "pd-leader"),
+    ApplicationFault("pd-leader-partition", "PD's leader is cut off", FaultWord.PARTITION, "pd-leader"),
+    ApplicationFault("pd-leader-transfer", "PD's leader is moved", FaultWord.LEADER_TRANSFER, "pd-leader"),
+    ApplicationFault("rolling-restart", "the servers restart in turn", FaultWord.ROLLING_RESTART, "all", False),
+    ApplicationFault("cluster-restart", "the whole cluster is stopped and started", FaultWord.STOP, "all", False, True),
+)
+
+
+class Survival(StrEnum):
+    """The verdict on the application under one fault."""
+
+    SURVIVED = "survived"
+    LATE = "late"
+    AFTER_REVERT = "only after the revert"
+    NEVER = "never"
+    CRASHED = "crashed"
+    NOT_JUDGED = "not judged"  # the cluster did not recover, or the fault did not last
+    NOT_PLAYED = "not played"
+
+    @property
+    def is_blame(self) -> bool:
+        """Whether the application has failed the test."""
+        return self in (Survival.LATE, Survival.AFTER_REVERT, Survival.NEVER, Survival.CRASHED)
+
+
+class FaultTrial(Struct, frozen=True):
+    """One row of the result. Times are seconds since the fault began."""
+
+    fault: str  # its name
+    verdict: Survival
+    reason: str = ""  # one clause
+    target: str = ""
+    began_unix: float | None = None
+    reverted_s: float | None = None
+    cluster_back_s: float | None = None  # 0 if it did not stall, None if it did not come back
+    application_back_s: float | None = None  # likewise
+    lag_s: float | None = None  # the longest time in which the cluster served and the application did not
+    stalls: tuple[Period, ...] = ()  # in which no probe passed
+    error: str = ""  # of the last probe that has failed
+    panics: tuple[str, ...] = ()
+    output: tuple[str, ...] = ()  # its end, if the application has crashed
+    control: str = ""  # what a new process did, if one was started
+    refused: str = ""  # the guard's code
+    rollback: Outcome = Outcome.COMPLETE
+    run: str = ""  # the id under which it is stored
+
+    @property
+    def longest_stall_s(self) -> float:
+        """The length of the longest stall; 0 without any."""
+        return max((stall.seconds for stall in self.stalls), default=0.0)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of a test of this fault alone."""
+        if self.rollback is not Outcome.COMPLETE:
+            return ExitCode.ROLLBACK
+        if self.refused:
+            return ExitCode.REFUSED
+        if self.verdict.is_blame:
+            return ExitCode.CHECK_FAILED
+        return ExitCode.NOT_RUN if self.verdict is Survival.NOT_JUDGED else ExitCode.OK
+
+
+def choose_exit_code(trials: Sequence[FaultTrial]) -> ExitCode:
+    """Return the gravest code. A test in which no fault was played has shown nothing."""
+    codes = {trial.exit_code for trial in trials}
+    ranking = (ExitCode.ROLLBACK, ExitCode.CHECK_FAILED, ExitCode.REFUSED, ExitCode.NOT_RUN)
+    has_survived = any(trial.verdict is Survival.SURVIVED for trial in trials)
+    return next((code for code in ranking if code in codes), ExitCode.OK if has_survived else ExitCode.NOT_RUN)
+
+
+def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, doubt: str = "") -> FaultTrial:
+    """Return the row of a fault that was reverted, and watched until now.
+
+    Args:
+        injected: From the injection until the revert began.
+        doubt: Why the application cannot be judged; empty if the cluster has recovered.
+    """
+    application = cluster.application
+    assert application is not None, "no fault is injected before the application is ready"
+    zero = injected.began
+    watched = Period(zero, cluster.t)
+    outage = _choose_outage(cluster, application, injected)
+    is_under_fault = fault.fails_over and (outage is None or outage.began < injected.ended)
+    cluster_period = injected if is_under_fault else watched
+    cluster_back = find_cluster_return(list_cluster_outages(cluster), cluster_period)
+    is_back = is_serving(application)
+    lag_s = measure_fault_lag(cluster, zero, injected.ended)
+    verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected)
+    stalls = clip_periods(list_stalls(application), watched)
+    panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
+    return FaultTrial(
+        fault=fault.name,
+        verdict=verdict,
+        reason=reason,
+        reverted_s=round(injected.seconds, 1),
+        cluster_back_s=round(cluster_back - zero, 1) if cluster_back < cluster_period.ended else None,
+        application_back_s=round(outage.ended - zero if outage else 0.0, 1) if is_back else None,
+        lag_s=None if doubt else round(lag_s, 1),
+        stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
+        error=application.error if application.failures[-1:] > (zero,) else "",
+        panics=tuple(panics)[:MAX_QUOTED_PANICS],
+    )
+
+
+def _choose_outage(cluster: Cluster, application: ApplicationState, injected: Period) -> Period | None:
+    """Return the outage that the row tells of: the longest one, of the late ones if there are any."""
+    outages = clip_periods(list_outages(application), Period(injected.began, cluster.t))
+
+    def is_late(outage: Period) -> bool:
+        parts = (outage, *clip_periods([outage], injected))
+        return any(measure_lag(cluster, part) > application.within_s for part in parts)
+
+    return max(outages, key=lambda outage: (is_late(outage), outage.seconds), default=None)
+
+
+def _judge(
+    fault: ApplicationFault, cluster: Cluster, application: ApplicationState, injected: Period
+) -> tuple[Survival, str]:
+    if application.end:
+        return Survival.CRASHED, f"its process ended with {application.end}"
+    lag_s = measure_fault_lag(cluster, injected.began, injected.ended)
+    lag = format_duration(lag_s)
+    if lag_s <= application.within_s:
+        return Survival.SURVIVED, f"it was never more than {application.within_s:g} s behind the cluster"
+    if not is_serving(application):
+        return Survival.NEVER, f"it did not serve again, although the cluster had for {lag}"
+    at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
+    lag_at_revert_s = max((measure_lag(cluster, part) for part in clip_periods(at_revert, injected)), default=0.0)
+    if fault.fails_over and lag_at_revert_s > application.within_s:
+        return Survival.AFTER_REVERT, f"the cluster served for {lag} without it, until the fault was reverted"
+    return Survival.LATE, f"it served again {lag} after the cluster, and {application.within_s:g} s are allowed"
+
+
+def list_advice(trials: Sequence[FaultTrial]) -> list[str]:
+    """Return what to try, one sentence for each way in which the application has failed."""
+    advice = list[str]()
+    for verdict, sentence in _ADVICE_BY_VERDICT.items():
+        if names := [trial.fault for trial in trials if trial.verdict is verdict]:
+            advice.append(f"{join_words(names)}: {sentence}")
+    if names := [trial.fault for trial in trials if trial.panics]:
+        advice.append(f"{join_words(names)}: {_PANIC_ADVICE}")
+    return advice
+
+
+_ADVICE_BY_VERDICT = {
+    Survival.AFTER_REVERT: "it waits for a server that does not answer. Give every call a timeout, also the one that "
+    "begins a transaction, and make a new client after a timeout.",
+    Survival.NEVER: "it keeps a dead connection or an outdated route. Make a new client after repeated failures, and "
+    "let its health check do real work, so that a supervisor restarts it.",
+    Survival.CRASHED: "catch the errors of the client library and retry with a backoff, and run it under a supervisor.",
+    Survival.LATE: "shorten its timeouts and the upper limit of its backoff.",
+}
+_PANIC_ADVICE = "it printed a panic. Try a newer client library, or report the line to the library's authors."

@@ -1,0 +1,177 @@
+"""Stores one fault of `app test` as a run, so that reports, JUnit and `experiment compare` know it."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, list_advice
+from console.experiments.chaoslib_journal import build_journal
+from console.experiments.criteria import CRITERION_METRICS, LAG_METRIC, Criterion, take_sample
+from console.faults.scratch.record import ScratchRecord
+from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
+from console.model.fault import Injection, Revert
+from console.model.fault_catalogue import FAULTS
+from console.model.text import format_duration
+from console.reports.run_report import build_report
+from console.session.live import Session
+from console.storage import audit, runs
+
+from .evidence import read_versions
+from .experiment import (
+    create_run_id,
+    describe_conditions,
+    find_scratch,
+    list_application_options,
+    list_cluster_options,
+    write_run_files,
+)
+
+SAMPLE_PERIOD_S = 1.0
+
+
+class TrialRecord:
+    """The samples and marks of one fault while it is played.
+
+    Args:
+        report: Is told each mark.
+    """
+
+    def __init__(self, session: Session, fault: ApplicationFault, report: Callable[[str, str], None]) -> None:
+        self.session = session
+        self.fault = fault
+        self.began_wall = time.time()
+        self.run_id = create_run_id(self.began_wall)
+        self.samples = [self._take_sample("baseline")]
+        self.marks: list[RunMark] = []
+        self.injections: Sequence[Injection] = ()
+        self.reverts: Sequence[Revert] = ()
+        self._report = report
+        self._phase = "fault"
+
+    def _take_sample(self, phase: str) -> Sample:
+        view = self.session.view()
+        return take_sample(view.cluster, view.now, phase, view.incidents, view.level.value)
+
+    async def keep_sampling(self) -> None:
+        """Take a sample each second, until cancelled."""
+        while True:
+            await self.session.resources.clock.sleep(SAMPLE_PERIOD_S)
+            self.samples.append(self._take_sample(self._phase))
+
+    def add_mark(self, event: str, detail: str, t: float | None = None) -> None:
+        """Add an event, by default at the present time."""
+        self.marks.append(RunMark(self.session.now() if t is None else t, event, detail))
+        self._report(event, detail)
+
+    def begin_fault(self, t: float, injections: Sequence[Injection]) -> None:
+        """Note the injections."""
+        self.injections = injections
+        self.add_mark("injected", f"{self.fault.kind} on {', '.join(each.component for each in injections)}", t)
+
+    def begin_revert(self) -> None:
+        """Note that the revert begins."""
+        self.marks.append(RunMark(self.session.now(), "putting back"))
+
+    def end_revert(self, reverts: Sequence[Revert]) -> None:
+        """Note the results of the revert."""
+        self.reverts = reverts
+        self._phase = "recovery"
+        self.add_mark("put back", ", ".join(dict.fromkeys(revert.outcome.value for revert in reverts)))
+
+
+async def store_trial(record: TrialRecord, trial: FaultTrial, home: Path) -> FaultTrial:
+    """Store the row and the files of a run, and return the trial with its id. Raises StorageError and OSError."""
+    session = record.session
+    resources = session.resources
+    assert resources.actor is not None
+    record.marks.append(RunMark(session.now(), trial.verdict.value, trial.reason))
+    run = _build_run(record, trial, await find_scratch(session))
+    run = replace(run, versions=await read_versions(resources.actor.lab))
+    folder = home / "experiments" / run.id
+    journal = build_journal(run)
+    flight_record = resources.recording.path if resources.recording else None
+    await asyncio.to_thread(write_run_files, folder, run, journal, flight_record, (run.start, session.now()))
+    await runs.add_run(resources.database, run, str(folder), journal, build_report(run))
+    row = {"id": run.id, "title": run.experiment.title, "status": run.status, "rollback": run.rollback}
+    await audit.append(resources.database, "experiment", "run", row)
+    return replace(trial, run=run.id)
+
+
+def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | None) -> Run:
+    session = record.session
+    resources = session.resources
+    application = session.application.settings
+    assert application is not None
+    timer = session.timing.fault_timer if record.injections else None
+    seen = () if timer is None else tuple((lane, t - timer.zero) for lane, t in timer.lanes if t is not None)
+    command = ["chaos-console app test --only", trial.fault, *list_cluster_options(session, scratch)]
+    targets = tuple(sorted(each.component for each in record.injections))
+    stall = f"The application stalled for {format_duration(trial.longest_stall_s)}"
+    return Run(
+        id=record.run_id,
+        experiment=_build_experiment(record, trial, application.within),
+        status=_find_status(trial.verdict),
+        rollback=trial.rollback,
+        why="; ".join(filter(None, (f"{trial.verdict.value}: {trial.reason}", trial.control))),
+        project=resources.project,
+        mode=resources.mode.value,
+        began_wall=record.began_wall,
+        ended_wall=time.time(),
+        samples=tuple(record.samples),
+        verdicts=(_build_lag_verdict(trial, application.within),),
+        marks=tuple(record.marks),
+        intended=targets,
+        deviated=tuple(sorted({name for sample in record.samples for name in sample.deviating})),
+        detection_s=min((seconds for _, seconds in seen), default=None),
+        seen=seen,
+        unexpected=tuple(f"the application printed: {line}" for line in (*trial.panics, *trial.output)),
+        advice=tuple(list_advice([trial])),
+        reverts=tuple(f"{r.kind} on {r.component}: {r.outcome.value}, {r.detail}" for r in record.reverts),
+        steady_before=True,
+        steady_after=trial.application_back_s is not None,
+        record=str(resources.recording.path) if resources.recording else "",
+        rerun_command=" ".join([*command, *list_application_options(application)]),
+        how=describe_conditions(session),
+        outage_s=round(trial.longest_stall_s, 1),
+        outage=stall if trial.stalls else "",
+    )
+
+
+def _build_experiment(record: TrialRecord, trial: FaultTrial, within_s: float) -> Experiment:
+    title = f"Application: {record.fault.title}"
+    hypothesis = f"The application serves again within {within_s:g} s of the cluster."
+    return Experiment(
+        title=title,
+        description="Played by `chaos-console app test`.",
+        type="application",
+        target=trial.target,
+        hypothesis=hypothesis,
+        environment=record.session.resources.mode.value.lower(),
+        max_targets=max(1, len(record.injections)),
+        duration_s=max((each.expires_wall - each.began_wall for each in record.injections), default=0.0),
+        rollback_plan=(),
+        method=(),
+        raw={"title": title, "description": hypothesis, "method": []},
+        source=trial.fault,
+        failure_type=FAULTS[record.fault.kind].failure_type,
+    )
+
+
+def _find_status(verdict: Survival) -> Status:
+    if verdict.is_blame:
+        return Status.REJECTED
+    return Status.CONFIRMED if verdict is Survival.SURVIVED else Status.FAILED
+
+
+def _build_lag_verdict(trial: FaultTrial, within_s: float) -> CriterionVerdict:
+    criterion = str(Criterion(LAG_METRIC, "<=", within_s))
+    meaning = CRITERION_METRICS[LAG_METRIC].help
+    if trial.verdict is Survival.NOT_JUDGED or trial.lag_s is None:
+        return CriterionVerdict(criterion, "not measured", None, meaning)
+    actual = f"{trial.lag_s:g} s{' or more' if trial.application_back_s is None else ''}"
+    return CriterionVerdict(criterion, actual, trial.verdict is Survival.SURVIVED, meaning)

@@ -1,0 +1,184 @@
+"""The application of a session: it starts the program, keeps it probed, and says when it is not ready."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from console.model.application import SIMULATED_SCHEME, ApplicationPhase, ApplicationState, SimulatedKind
+from console.model.fault import Refusal
+from console.model.session_events import Noted, SessionEvent
+from console.observe.plan import Sources
+from console.observe.supervised_source import Emit, Tasks
+from console.settings import ApplicationSettings
+from console.tikv.address import join_address, split_address
+
+from .change_counter import ChangeCounter
+from .resources import SessionResources
+
+if TYPE_CHECKING:
+    from console.application.probes import Application
+
+NOT_READY = "APP_NOT_READY"
+READY_TIMEOUT_S = 60.0
+PD_TIMEOUT_S = 20.0
+LOOKUP_TIMEOUT_S = 3.0
+_PROBES_TASK = "probes of the application"
+
+
+class NotReadyError(Exception):
+    """No probe of a new process has passed. The message is one line, and `output` the end of what it printed."""
+
+    def __init__(self, reason: str, output: tuple[str, ...] = ()) -> None:
+        super().__init__(f"the application is not ready: {reason}")
+        self.output = output
+
+
+def find_unready_refusal(resources: SessionResources) -> Refusal | None:
+    """Return the refusal of every fault while the session's application has never been ready."""
+    state = resources.pipeline.cluster.application
+    if resources.application is None or (state is not None and state.last_pass is not None):
+        return None
+    return Refusal(NOT_READY, "no probe of the application has passed yet, so a fault would show nothing of it")
+
+
+class ApplicationController:
+    """Starts and probes the application that the session's resources name. Its figures are in `Cluster.application`."""
+
+    def __init__(
+        self,
+        resources: SessionResources,
+        sources: Sources,
+        changes: ChangeCounter,
+        feed: Emit,
+        emit: Callable[[SessionEvent], None],
+    ) -> None:
+        self._resources = resources
+        self._sources = sources
+        self._changes = changes
+        self._feed = feed
+        self._emit = emit
+        self._tasks = Tasks()
+        self._application: Application | None = None
+        self._first_start: asyncio.Task[NotReadyError | None] | None = None
+
+    @property
+    def settings(self) -> ApplicationSettings | None:
+        """The application of this session; None if it has none."""
+        return self._resources.application
+
+    @property
+    def can_restart(self) -> bool:
+        """Whether the console has started its process."""
+        return self._application is not None and self._application.can_restart
+
+    @property
+    def _state(self) -> ApplicationState | None:
+        return self._resources.pipeline.cluster.application
+
+    def begin(self) -> None:
+        """Start the application in the background, if there is one."""
+        if self.settings is not None and self._first_start is None:
+            self._first_start = asyncio.create_task(self._start_and_report(), name="start of the application")
+
+    async def wait_until_ready(self) -> None:
+        """Wait until the first probe has passed, if there is an application. Raises NotReadyError."""
+        self.begin()
+        error = None if self._first_start is None else await asyncio.shield(self._first_start)
+        if error is not None and find_unready_refusal(self._resources) is not None:
+            raise error
+
+    def list_last_lines(self) -> tuple[str, ...]:
+        """Return the end of its output."""
+        return () if self._application is None else self._application.list_last_lines()
+
+    async def start_anew(self) -> None:
+        """End its process, start another, and wait until a probe of that has passed. Raises NotReadyError."""
+        from console.application.probes import Prober
+        from console.application.program import ProgramError
+
+        assert self.settings is not None
+        await self._stop()
+        clock = self._resources.clock
+        application = self._application = self._build_application(self.settings)
+        await self._record_start(self.settings)
+        try:
+            await application.start(await self._list_pd_endpoints())
+        except ProgramError as error:
+            raise NotReadyError(str(error)) from error
+        began = clock.now()
+        self._tasks.start(_PROBES_TASK, Prober(application, self.settings.within, clock, self._feed).run())
+
+        def find_phase() -> ApplicationPhase:
+            return ApplicationPhase.STARTING if self._state is None or self._state.t <= began else self._state.phase
+
+        timeout_s = clock.to_real_seconds(READY_TIMEOUT_S)
+        await self._changes.wait_until(lambda: find_phase() is not ApplicationPhase.STARTING, timeout_s)
+        if find_phase() is not ApplicationPhase.RUNNING:
+            raise await self.explain_failure(f"no probe has passed within {READY_TIMEOUT_S:g} s")
+
+    async def explain_failure(self, what: str) -> NotReadyError:
+        """Return the error of an application that has ended, or of which `what` holds."""
+        state = self._state
+        reason = f"{what} ({state.error})" if state is not None and state.error else what
+        if state is not None and state.end:
+            reason = f"its process has ended with {state.end}"
+        if address := await self._find_unknown_address():
+            reason += f"; the cluster advertises {address}, a name that this machine does not know"
+        return NotReadyError(reason, self.list_last_lines())
+
+    async def close(self) -> None:
+        """End the probes and the program."""
+        if self._first_start is not None:
+            self._first_start.cancel()
+            await asyncio.wait({self._first_start})
+        await self._stop()
+
+    async def _stop(self) -> None:
+        await self._tasks.stop(_PROBES_TASK)
+        if self._application is not None:
+            await self._application.stop()
+
+    async def _start_and_report(self) -> NotReadyError | None:
+        try:
+            await self.start_anew()
+        except NotReadyError as error:
+            now = self._resources.clock.now()
+            for line in error.output:
+                self._emit(Noted(now, "app", line))
+            self._emit(Noted(now, "app", str(error), "bad"))
+            return error
+        return None
+
+    def _build_application(self, settings: ApplicationSettings) -> Application:
+        from console.application.real import RealApplication
+
+        if not settings.is_simulated:
+            return RealApplication(settings)
+        assert self._resources.simulate_application is not None, "the options allow it only with a simulated cluster"
+        return self._resources.simulate_application(SimulatedKind(settings.url.removeprefix(SIMULATED_SCHEME)))
+
+    async def _record_start(self, settings: ApplicationSettings) -> None:
+        if (actor := self._resources.actor) is not None:
+            await actor.record_action("application", url=settings.url, check=settings.check, command=settings.command)
+
+    async def _list_pd_endpoints(self) -> list[str]:
+        """Return `host:port` of each PD member, as the console itself reaches it. Raises NotReadyError."""
+        if not await self._changes.wait_until(lambda: bool(self._resources.pipeline.cluster.stores), PD_TIMEOUT_S):
+            raise NotReadyError("PD does not answer, so it was not started")
+        return [join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items())]
+
+    async def _find_unknown_address(self) -> str:
+        """Return the address of a store if its name cannot be resolved here, as those of Compose and Kubernetes."""
+        stores = (store.pd for store in self._resources.pipeline.cluster.stores.values() if store.pd is not None)
+        address = next((store.address for store in stores), "")
+        if not address or not self.can_restart or self._resources.embedded:
+            return ""
+        try:
+            async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+                await asyncio.get_running_loop().getaddrinfo(split_address(address)[0], None)
+        except (socket.gaierror, TimeoutError, UnicodeError):
+            return address
+        return ""

@@ -1,0 +1,106 @@
+"""The applications of the simulator. An order is one transaction: a timestamp from PD, then a write to a region."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+from console.model.application import SimulatedKind
+from console.sim.physics.store.raw_data import RawRequest
+from console.sim.physics.world import World
+from console.sim.virtual_client import Outcome, OutcomeHandler, VirtualClient
+
+CALL_TIMEOUT_S = 1.0
+NO_TIMEOUT_S = 86_400.0
+ORDER_KEY = b"shop/order"
+# Runs a function in the thread of the world, at its present time.
+WorldCall = Callable[[Callable[[World], None]], Awaitable[None]]
+
+
+class _Shop:
+    """One process. It remembers the servers that answered last, and tries the next ones after a failure."""
+
+    def __init__(self, world: World, kind: SimulatedKind) -> None:
+        self._world = world
+        self._client = VirtualClient(world, name="application")
+        self._pd_timeout_s = NO_TIMEOUT_S if kind is SimulatedKind.STUCK else CALL_TIMEOUT_S
+        self._members = sorted(world.pd.members)  # the one to ask comes first
+        self._store = 0
+
+    def place_order(self, on_end: Callable[[str], None]) -> None:
+        """Begin an order. `on_end` gets why it failed, or an empty text."""
+        self._request_timestamp(list(self._members), on_end)
+
+    def _request_timestamp(self, members: list[str], on_end: Callable[[str], None]) -> None:
+        def take_outcome(outcome: Outcome) -> None:
+            if outcome.get("status") == 200:
+                self._members.sort(key=lambda name: name != members[0])
+                self._write(self._list_stores(), on_end)
+            elif members[1:]:
+                self._request_timestamp(members[1:], on_end)
+            else:
+                on_end("PD gave no timestamp")
+
+        self._client.request_timestamp(self._world.pd.members[members[0]], self._pd_timeout_s, take_outcome)
+
+    def _write(self, stores: list[int], on_end: Callable[[str], None]) -> None:
+        def take_outcome(outcome: Outcome) -> None:
+            if outcome.get("status") == 200:
+                self._store = stores[0]
+                on_end("")
+            elif stores[1:]:
+                self._write(stores[1:], on_end)
+            else:
+                on_end("the region has no leader")
+
+        self._send_write(stores[0], take_outcome)
+
+    def _list_stores(self) -> list[int]:
+        region = next(region for region in self._world.raft.regions.values() if region.holds(ORDER_KEY))
+        return sorted(region.peers, key=lambda store: store != self._store)
+
+    def _send_write(self, store: int, on_end: OutcomeHandler) -> None:
+        region = next(region for region in self._world.raft.regions.values() if region.holds(ORDER_KEY))
+        request = RawRequest(region.id, region.version, store, ORDER_KEY, changes={ORDER_KEY: b"one book"})
+        self._client.send_raw(self._world.stores[store], request, CALL_TIMEOUT_S, on_end)
+
+
+class SimulatedApplication:
+    """Implements `Application`. It prints nothing, and never ends by itself."""
+
+    can_restart = True
+    end = ""
+
+    def __init__(self, call: WorldCall, kind: SimulatedKind) -> None:
+        self._call = call
+        self._kind = kind
+        self._shop: _Shop | None = None
+
+    async def start(self, pd_endpoints: Sequence[str]) -> None:
+        del pd_endpoints
+
+    async def stop(self) -> None:
+        self._shop = None
+
+    def take_panics(self) -> tuple[str, ...]:
+        return ()
+
+    def list_last_lines(self) -> tuple[str, ...]:
+        return ()
+
+    async def probe(self) -> str:
+        loop = asyncio.get_running_loop()
+        errors = asyncio.Queue[str](1)
+
+        def report_end(error: str) -> None:
+            with contextlib.suppress(RuntimeError):  # the session has ended meanwhile
+                loop.call_soon_threadsafe(errors.put_nowait, error)
+
+        await self._call(partial(self._place_order, report_end))
+        return await errors.get()
+
+    def _place_order(self, on_end: Callable[[str], None], world: World) -> None:
+        self._shop = self._shop or _Shop(world, self._kind)
+        self._shop.place_order(on_end)

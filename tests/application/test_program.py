@@ -1,0 +1,137 @@
+"""Test the user's program as real processes: its rights, its output, and that nothing of it outlives the console."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pwd
+import subprocess
+import sys
+
+import psutil
+import pytest
+
+from console.application.output import MAX_LINE_BYTES, SHOWN_LINES, ProgramOutput
+from console.application.program import Program, ProgramError, choose_user, describe_exit, start_program
+
+# It prints the ids of a child, of a daemon in a session of its own that ignores SIGTERM, and of itself.
+FAMILY = """
+sleep 600 & echo $!
+setsid sh -c 'trap "" TERM; sleep 600 & echo $!'
+echo $$; wait
+"""
+CONSOLE = """
+import asyncio, sys
+from console.application.program import start_program
+
+async def main():
+    program = await start_program(["sh", "-c", sys.argv[1]], {})
+    while len(lines := program.output.list_last_lines()) < 3:
+        await asyncio.sleep(0.02)
+    print(*lines, flush=True)
+    await asyncio.sleep(600)
+
+asyncio.run(main())
+"""
+on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux hands orphans to the guardian")
+
+
+async def run_to_end(*command: str, **variables: str) -> Program:
+    program = await start_program(command, variables)
+    await program.wait()
+    await program.stop()
+    return program
+
+
+def read_output(*pieces: bytes) -> ProgramOutput:
+    output = ProgramOutput()
+    for piece in pieces:
+        output.add_bytes(piece)
+    return output
+
+
+async def test_a_program_gets_its_words_without_a_shell_and_the_variables() -> None:
+    assert (await run_to_end("echo", "$HOME; `id`", "*")).output.list_last_lines() == ("$HOME; `id` *",)
+    program = await run_to_end("sh", "-c", "echo $PD_ENDPOINTS >&2; exit 3", PD_ENDPOINTS="a:1,b:2")
+    assert (program.exit_code, program.output.list_last_lines()) == (3, ("a:1,b:2",))
+
+
+async def test_a_missing_program_and_a_signal_are_named() -> None:
+    missing = await run_to_end("no-such-shop")
+    assert missing.output.list_last_lines() == ("no-such-shop: No such file or directory",)
+    assert describe_exit(missing.exit_code) == "exit code 127"
+    assert describe_exit((await run_to_end("sh", "-c", "kill -KILL $$")).exit_code) == "signal SIGKILL"
+
+
+@on_linux
+async def test_a_child_ends_with_the_program() -> None:
+    program = await run_to_end("sh", "-c", "setsid sleep 600 & echo $!")
+    assert not psutil.pid_exists(int(program.output.list_last_lines()[0]))
+
+
+@on_linux
+@pytest.mark.thorough
+def test_nothing_outlives_a_killed_console() -> None:
+    with subprocess.Popen([sys.executable, "-c", CONSOLE, FAMILY], stdout=subprocess.PIPE) as console:
+        family = [psutil.Process(int(word)) for word in console.stdout.readline().split()]
+        console.kill()
+    assert len(family) == 3
+    assert not psutil.wait_procs(family, timeout=60)[1]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+async def test_a_program_runs_as_the_user_who_called_sudo(monkeypatch: pytest.MonkeyPatch) -> None:
+    nobody = pwd.getpwnam("nobody")
+    monkeypatch.setenv("SUDO_UID", str(nobody.pw_uid))
+    program = await run_to_end("sh", "-c", "id -u; id -ru; id -G; echo $HOME $SUDO_UID")
+    uid = str(nobody.pw_uid)
+    assert program.output.list_last_lines() == (uid, uid, str(nobody.pw_gid), nobody.pw_dir)
+
+
+@pytest.mark.parametrize(("own_uid", "caller"), [(1001, "1000"), (0, "4000000123"), (0, "me")])
+def test_rights_that_cannot_be_given_up_are_refused(monkeypatch: pytest.MonkeyPatch, own_uid: int, caller: str) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: own_uid)
+    with pytest.raises(ProgramError, match="start the application yourself"):
+        choose_user({"SUDO_UID": caller})
+
+
+async def test_stop_ends_a_program_that_runs() -> None:
+    program = await start_program(["sh", "-c", "echo $$; exec sleep 600"], {})
+    while not (lines := program.output.list_last_lines()):  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+    await program.stop()
+    assert not psutil.pid_exists(int(lines[0]))
+
+
+@pytest.mark.parametrize(
+    ("text", "panic"),
+    [
+        (
+            b"thread 'tokio-worker' panicked at src/pd/cluster.rs:295:40:\ncalled `Option::unwrap()` on a `None`\n",
+            "thread 'tokio-worker' panicked at src/pd/cluster.rs:295:40: called `Option::unwrap()` on a `None`",
+        ),
+        (b"panic: runtime error: index out of range\n\ngoroutine 1\n", "panic: runtime error: index out of range"),
+        (b"12:00 http: panic serving 127.0.0.1:1: nil map\n", "12:00 http: panic serving 127.0.0.1:1: nil map"),
+        (b"pyo3_runtime.PanicException: no leader\n", "pyo3_runtime.PanicException: no leader"),
+        (b'Exception in thread "main" java.lang.Error\n', 'Exception in thread "main" java.lang.Error'),
+    ],
+)
+def test_a_panic_is_quoted_once_however_its_bytes_arrive(text: bytes, panic: str) -> None:
+    output = read_output(b"order 1\n", *(bytes([byte]) for byte in text), b"order 2\n")
+    assert (output.take_panics(), output.take_panics()) == ((panic,), ())
+
+
+def test_plain_errors_are_no_panics() -> None:
+    assert not read_output(b"recover_panics=true\nERROR the region has no leader\n").take_panics()
+
+
+def test_output_is_capped_printable_and_redacted() -> None:
+    output = read_output(
+        b"line\n" * 10_000, b"x" * 100 * MAX_LINE_BYTES, b"\n\x1b[2Jpanic: password=hunter2secret\xff\n"
+    )
+    lines = output.list_last_lines()
+    assert len(lines) == SHOWN_LINES
+    for text in (*lines, *output.take_panics()):
+        assert text.isprintable()
+        assert len(text) <= 300
+        assert "hunter2secret" not in text

@@ -1,0 +1,103 @@
+"""Test an application in a session on the simulator: the test of `app test`, the screen, and the demo."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from console.demo.script import find_script
+from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
+from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival
+from console.experiments.runs.application_test import ApplicationTest
+from console.model.cluster_status import build_cluster_status
+from console.model.fault import InjectionRequest
+from console.session.application_controller import NotReadyError
+from console.settings import ApplicationSettings
+from console.sim.application import SimulatedApplication
+from console.storage.runs import list_runs
+from console.ui.closing_card import ClosingCard
+from tests.ui.test_map import read_map
+
+pytestmark = pytest.mark.thorough
+
+
+async def play_faults(home: Path, url: str, *names: str) -> list[FaultTrial]:
+    async with open_virtual_session(1, application=ApplicationSettings(url)) as session:
+        db = session.resources.db = session.resources.actor.db
+        test = ApplicationTest(session, home, lambda *_: None)
+        await test.prepare()
+        faults = [fault for fault in APPLICATION_FAULTS if fault.name in names]
+        trials = [trial async for trial in test.play_faults(faults, is_chosen=False)]
+        assert not session.resources.actor.live
+        codes = {run.id: run.facts["exit_code"] for run in await list_runs(db)}
+        assert codes == {trial.run: trial.exit_code for trial in trials if trial.run}
+        return trials
+
+
+def test_a_sound_application_survives_and_its_store_is_hit(tmp_path: Path) -> None:
+    names = ("store-partition", "pd-leader-pause", "cluster-restart")
+    store, leader, restart = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", *names))
+    assert [trial.verdict for trial in (store, leader, restart)] == ["survived", "survived", "not played"]
+    assert store.longest_stall_s > 5 < leader.longest_stall_s
+    assert (restart.reason, restart.exit_code) == ("it needs a scratch lab", 0)
+
+
+def test_a_stuck_application_serves_only_after_the_revert(tmp_path: Path) -> None:
+    (trial,) = run_in_virtual_time(play_faults(tmp_path, "sim:stuck", "pd-leader-pause"))
+    assert trial.verdict is Survival.AFTER_REVERT
+    assert trial.cluster_back_s + 20 < trial.reverted_s < trial.application_back_s
+
+
+def test_a_new_process_is_the_control_and_the_next_fault_begins_clean(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    probe = SimulatedApplication.probe
+
+    async def fail_for_good(self: SimulatedApplication) -> str:
+        error = await probe(self)
+        self.lasting_error = getattr(self, "lasting_error", "") or error
+        return self.lasting_error
+
+    monkeypatch.setattr(SimulatedApplication, "probe", fail_for_good)
+    first, second = run_in_virtual_time(play_faults(tmp_path, "sim:healthy", "store-kill", "pd-leader-kill"))
+    assert (first.verdict, first.error) == (Survival.NEVER, "the region has no leader")
+    assert first.control.startswith("a new process works at once")
+    assert second.stalls[0].began < 2 < second.cluster_back_s
+
+
+def test_nothing_is_injected_while_the_application_was_never_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(_: SimulatedApplication) -> str:
+        return "HTTP 503"
+
+    async def inject() -> str:
+        async with open_virtual_session(1, application=ApplicationSettings("sim:healthy")) as session:
+            with pytest.raises(NotReadyError, match=r"no probe has passed within 60 s \(HTTP 503\)"):
+                await session.application.wait_until_ready()
+            return (await session.operations.inject(InjectionRequest("kill", "tikv0"))).code
+
+    monkeypatch.setattr(SimulatedApplication, "probe", refuse)
+    assert run_in_virtual_time(inject()) == "APP_NOT_READY"
+
+
+def test_the_demo_shows_the_application_on_the_map_in_the_state_and_on_the_card() -> None:
+    played = play_demo(find_script("app"), 1)
+    assert played.code == 0
+    sentence = "the cluster serves again, and the application has not for "
+    late = next(view for view in played.frames if build_cluster_status(view).state.summary.startswith(sentence))
+    for size in ((80, 24), (120, 40), (160, 48)):
+        text = asyncio.run(read_map(late, size))
+        assert " application " in text
+        assert "stuck for " in text
+    last = played.frames[-1]
+    assert "application stalled" in ClosingCard(last).format_text()
+    lines = [
+        event.text.partition(" for ")[0].partition(" after ")[0] for event in last.timeline if event.source == "app"
+    ]
+    assert lines == [
+        "the application is ready",
+        "the application stalls",
+        "the cluster serves again, and the application has not",
+        "the application serves again",
+    ]
