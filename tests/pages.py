@@ -24,8 +24,8 @@ DOCS_FOLDER = Path(__file__).resolve().parents[1] / "docs"
 
 KEYS_INTRODUCTION = """# Keys
 
-`?` lists the keys of the present screen. In brackets stand the name of the action, for `[screen.keys]` in the
-[settings](settings.md), and its command. The kill switch always keeps `ctrl+r`.
+`?` lists the main keys of the present screen, and `tab` then all of them. In brackets stand the name of the action,
+for `[screen.keys]` in the [settings](settings.md), and its command. The kill switch always keeps `ctrl+r`.
 """
 
 

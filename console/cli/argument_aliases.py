@@ -8,7 +8,7 @@ from itertools import pairwise, takewhile
 
 import click
 
-_OWN_OPTIONS = ("-h", "--help", "--version", "--debug")  # those of the program itself, before any command
+_OWN_OPTIONS = ("-h", "--help", "--version", "--debug", "--all")  # those of the program itself, before any command
 
 
 class RenamedOption(click.Option):
@@ -30,6 +30,8 @@ def correct_order(
         load_default: Returns the command that runs if none is named.
     """
     match arguments:
+        case ["help" | "--help" | "-h", "--all"]:
+            return ["--all", "--help"]
         case ["help", *words]:
             return [*words, "--help"]
         case ["version"]:

@@ -21,10 +21,12 @@ from console.settings import get_state_dir
 from .argument_aliases import correct_order, describe_misplaced
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams
 
+CORE_SECTION = "Core"
+MORE_HELP = "`help --all` lists every command, and `help COMMAND` the options of one."
 IN_EXTRA = ""  # the table of the extras has the place
 # section of the help -> command -> its "module:attribute" below `console`, and the first sentence of its help
 COMMANDS_BY_SECTION = {
-    "Most used": {
+    CORE_SECTION: {
         "run": ("cli.run:run", "Open the console."),
         "demo": (IN_EXTRA, "Play a failure in chapters, from health to report."),
         "up": ("platforms.docker.commands:up", "Start the lab and wait until it can take a fault."),
@@ -34,19 +36,14 @@ COMMANDS_BY_SECTION = {
         "faults": ("cli.inject:faults", "List every fault kind, and whether it works here."),
         "inject": ("cli.inject:inject", "Inject KIND on TARGET and exit."),
         "revert": ("cli.injections:revert", "Revert one INJECTION, or everything, whoever injected it."),
-        "app": ("cli.app:app", "Test whether your application survives the faults of its cluster."),
         "experiment": ("cli.experiment:experiment", "Run and check experiments."),
-    },
-    "Learn": {
-        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
-        "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
+        "app": ("cli.app:app", "Test whether your application survives faults."),
     },
     "Look at a cluster": {
         "regions": ("cli.regions:regions", "List regions with their leaders and peers."),
         "incidents": ("cli.diagnose:incidents", "List the open incidents."),
         "diagnose": ("cli.diagnose:diagnose", "Watch for an incident and diagnose it."),
         "spof": ("cli.spof:spof", "List single points of failure."),
-        "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
     },
     "Break it, and put it back": {
         "allow": ("platforms.processes.commands:allow", "Allow faults in a cluster of bare processes."),
@@ -60,25 +57,30 @@ COMMANDS_BY_SECTION = {
         "record": ("cli.replay:record", "List the flight records."),
         "replay": ("cli.replay:replay", "Replay a flight record."),
         "search": ("cli.search:search", "Find WORDS in everything that is kept."),
-        "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
-        "kpi": ("cli.period_report:kpi", "Print key figures."),
         "audit": ("cli.audit:audit", "Read the audit log."),
         "history": ("cli.history:history", "Check what clients read and wrote: was any data lost?"),
-        "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
     },
     "Run as a service": {
         "watch": (IN_EXTRA, "Observe, explain and alert until interrupted."),
         "alerts": (IN_EXTRA, "List and test the routes by which `watch` sends alerts."),
         "schedule": (IN_EXTRA, "List the jobs that `watch` repeats."),
-        "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
         "services": ("cli.status:services", "Check the services that the settings name."),
+    },
+    "Extras": {
+        "tutorial": (IN_EXTRA, "Learn the console in five minutes, on a simulated cluster."),
+        "drill": (IN_EXTRA, "Find out what is wrong with a simulated cluster."),
+        "ask": (IN_EXTRA, "Ask about the cluster, a ticket, a fault or the manual."),
+        "synth": (IN_EXTRA, "Sum up a run or a discussion: contradictions and decision."),
+        "report": ("cli.period_report:report", "Print the report of a period, as Markdown."),
+        "kpi": ("cli.period_report:kpi", "Print key figures."),
+        "bot": (IN_EXTRA, "Set up the slash commands of Discord and Slack."),
+        "catalogue": (IN_EXTRA, "Test the console against the known failure modes of a cluster."),
     },
     "Maintain": {
         "backup": ("cli.backup:backup", "Copy the database to FILE, also while consoles run."),
         "export": ("cli.backup:export", "Print the whole database as JSON."),
         "completion": ("cli.completion:completion", "Print the completion script for a shell."),
         "sim": ("cli.sim:sim", "Serve a simulated TiKV cluster until interrupted."),
-        "catalogue": (IN_EXTRA, "Test the console against the known failure modes of a cluster."),
         "dev": ("cli.dev:dev", "Measure diagnoses and advice, or build the helper image."),
     },
 }
@@ -95,12 +97,21 @@ class LazyGroup(click.Group):
         del ctx
         return [name for name in COMMANDS if name not in UNLISTED_COMMANDS]
 
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands by what they are for, and only then the options."""
+    def format_help(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the core commands in one screen; with `--all` every command, then the options and the exit codes."""
+        shows_all = ctx.params.get("shows_all", False)
+        self.format_usage(ctx, formatter)
+        self.format_help_text(ctx, formatter)
         for section, rows in COMMANDS_BY_SECTION.items():
-            with formatter.section(section):
-                formatter.write_dl([(f"{name:<10}", summary) for name, (_, summary) in rows.items()])
-        click.Command.format_options(self, ctx, formatter)
+            if shows_all or section == CORE_SECTION:
+                with formatter.section(section):
+                    formatter.write_dl([(f"{name:<10}", summary) for name, (_, summary) in rows.items()])
+        if shows_all:
+            click.Command.format_options(self, ctx, formatter)
+            self.format_epilog(ctx, formatter)
+        else:
+            formatter.write_paragraph()
+            formatter.write_text(MORE_HELP)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete the name of a command, or an option, without importing any command."""
@@ -139,14 +150,17 @@ class LazyGroup(click.Group):
 )
 @click.version_option(__version__, prog_name="chaos-console")
 @click.option("--debug", is_flag=True, help="Write every step to console.log in the data folder.")
+@click.option("--all", "shows_all", is_flag=True, is_eager=True, help="With --help: list every command.")
 @click.pass_context
-def cli(ctx: click.Context, debug: bool) -> None:
+def cli(ctx: click.Context, debug: bool, shows_all: bool) -> None:
     """Break a TiKV cluster on purpose, see it before the cluster does, revert it.
 
     Without a command the console opens: on a scratch lab or the lab in Docker if one is up, else on a simulated one.
     """
     from console import log
 
+    if shows_all:
+        raise click.UsageError("--all belongs to the help: `chaos-console help --all`")
     try:
         log.start_logging(get_state_dir(), debug=debug)
     except OSError as error:

@@ -37,6 +37,7 @@ class Where(StrEnum):
     ADVICE = "Advisor"
     DRILL = "Drill"
     TRIAL = "Failure modes"
+    HELP = "Help"
     PAIR = "A screen of two lists"
     REPLAY = "Replay"
     DEMO = "Demo"
@@ -143,7 +144,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("suspend", "ctrl+z", "suspend", "suspend the console; fg resumes it", _W.SCREEN),
     Key("back", "escape", "back", "cancel a streaming diagnosis, else go back; never quits", _W.SCREEN),
     Key("command", "colon,ctrl+p", "command", "command line with completion", _W.SCREEN, show=88, priority=True),
-    Key("help", "question_mark,f1", "help", "every key that works here", _W.SCREEN, show=92, verb="help"),
+    Key("help", "question_mark,f1", "help", "the main keys here; tab lists all", _W.SCREEN, show=92, verb="help"),
     Key("detach", "", "detach", "quit without reverting; faults stay until they expire", _W.SCREEN, verb="detach"),
     Key("quit-soft", "q", "quit", "revert all faults, then quit", _W.SCREEN, show=60, verb="quit"),
     Key("next-pane", "tab", "pane", "next pane", _W.DASHBOARD, show=30),
@@ -227,6 +228,7 @@ KEY_TABLE: tuple[Key, ...] = (
     Key("next", "space", "hint", "show the next hint, which costs points", _W.DRILL, show=95),
     Key("choose", "enter", "try", "try the selected mode on a simulated cluster, in the background", _W.TRIAL, show=96),
     Key("try-all", "a", "try all", "try all of them, which takes some minutes", _W.TRIAL, show=95),
+    Key("other-page", "tab", "other page", "every key and command, and back to the main keys", _W.HELP, show=96),
     Key("other-list", "tab,shift+tab", "other list", "switch to the other list", _W.PAIR, show=93),
     Key("play", "space", "play/pause", "play or pause the record", _W.REPLAY, show=99),
     Key("step(-1)", "left", "−1 s", "one second back", _W.REPLAY, show=97),

@@ -56,9 +56,23 @@ def test_a_command_that_was_taken_for_a_name_gets_a_hint() -> None:
     assert describe_misplaced(["run", "--local", "mine"], COMMANDS) is None
 
 
-def test_the_first_screen_of_the_help_has_the_ten_most_used_commands(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("words", ["help --all", "--help --all", "--all -h"])
+def test_the_whole_help_lists_every_command(capsys: pytest.CaptureFixture[str], words: str) -> None:
+    assert run(words.split()) == 0
+    first_words = {line.split()[0] for line in capsys.readouterr().out.splitlines() if line.strip()}
+    assert first_words >= {*cli.list_commands(click.Context(cli)), "--debug", "Exit"}
+
+
+def test_the_help_fits_one_screen_and_says_where_the_rest_is(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
     assert run(["help"]) == 0
-    first_words = {line.split()[0] for line in capsys.readouterr().out.splitlines()[:23] if line.strip()}
+    lines = capsys.readouterr().out.splitlines()
+    assert len(lines) <= 23  # and the prompt
+    assert max(map(len, lines)) <= 80
+    assert "help --all" in "\n".join(lines)
+    first_words = {line.split()[0] for line in lines if line.strip()}
     assert first_words >= {"run", "demo", "up", "down", "doctor", "status", "faults", "inject", "revert", "experiment"}
 
 

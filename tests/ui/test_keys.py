@@ -95,9 +95,19 @@ def test_a_keymap_renames_keys_but_never_takes_the_kill_switch_away() -> None:
     assert "note" not in list_rebindable_actions(), "it has no key that could be another one"
 
 
+async def test_the_first_page_of_the_help_fits_a_small_screen_and_names_the_second() -> None:
+    async with open_app(size=(80, 24)) as d:
+        await d.press("question_mark")
+        text = d.read_text("#help")
+        assert {row.split()[1] for row in text.splitlines()[1:-1]} >= {"ctrl+r", "f", "x", "d", "y", "r", "C", "q"}
+        assert "tab all keys and commands" in text
+        await d.press("pagedown")
+        assert d.read_text("#help") == text
+
+
 async def test_help_shows_every_key_of_the_place_and_every_command() -> None:
     async with open_app() as d:
-        await d.press("question_mark")
+        await d.press("question_mark", "tab")
         shown: list[str] = []
         for _ in range(6):
             shown.append(d.read_text("#help"))

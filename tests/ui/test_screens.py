@@ -158,7 +158,7 @@ async def test_views_reach_the_screen_that_is_shown_and_the_dashboard_when_it_re
 async def test_help_opens_and_closes_with_the_same_key() -> None:
     async with open_app() as d:
         await d.press("question_mark")
-        assert "Anywhere, under any dialog" in d.read_text("#help")
+        assert "revert every injection at once" in d.read_text("#help")
         await d.press("question_mark")
         assert isinstance(d.app.screen, Dashboard)
 

@@ -1,4 +1,4 @@
-"""The help screen: every key that works in the calling screen, and every command, generated from the table of keys."""
+"""The help screen, from the table of keys: the main keys of the calling screen, then all keys and commands."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from textual.app import ComposeResult
 
-from console.ui.keys import Key, Where, apply_keymap, list_command_keys, list_keys
+from console.ui.keys import Key, Where, apply_keymap, build_bindings, list_command_keys, list_keys
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Listing, Row
 
@@ -40,6 +40,24 @@ def _list_command_help(columns: int) -> list[tuple[str, str, str]]:
     return [(format_usage(k) if columns > 60 else k.verb, k.help, "info") for k in list_command_keys()]
 
 
+def build_main_page(places: tuple[Where, ...], keymap: Mapping[str, str], columns: int, rows: int) -> list[Line]:
+    """Return the kill switch, then as many keys of these places as fit, in the order of their weight in the footer."""
+    keys_by_text: dict[str, Key] = {}
+    for where in places:  # the most specific place has a key
+        for key in (apply_keymap(each, keymap) for each in list_keys(where) if each.show and each.keys):
+            keys_by_text.setdefault(key.first_key, key)
+    kill = next(apply_keymap(key, keymap) for key in list_keys(Where.APP) if key.id == "kill")
+    ranked_keys = sorted((key for key in keys_by_text.values() if key.id != "help"), key=lambda key: -key.show)
+    lead = max(len(key.first_key) for key in (kill, *ranked_keys)) + 2
+    lines = list[Line]()
+    for key in (kill, *ranked_keys):
+        parts = wrap(key.help, columns - lead)
+        if len(lines) + len(parts) > rows:
+            break
+        lines += [line(*pad(line(("" if n else key.first_key, "key")), lead), part) for n, part in enumerate(parts)]
+    return lines
+
+
 class HelpList(Listing):
     """The text of the help screen."""
 
@@ -47,14 +65,18 @@ class HelpList(Listing):
         super().__init__(id="help")
         self.key_places = places
         self.keymap = keymap
+        self.shows_all = False
 
     def build_heading(self) -> Line:
-        return line(("Help", "title-focus"))
+        return line(("Help: all keys" if self.shows_all else "Help: the main keys", "title-focus"))
 
     def build_footer(self) -> Line:
-        return line(("esc", "key"), (" back", "dim"))
+        other_page = " the main keys" if self.shows_all else " all keys and commands"
+        return line(("tab", "key"), (other_page, "dim"), (" · ", "dim"), ("esc", "key"), (" back", "dim"))
 
     def build_rows(self, columns: int) -> list[Row]:
+        if not self.shows_all:
+            return [Row(row) for row in build_main_page(self.key_places, self.keymap, columns, self.body_height)]
         order = [Where.APP, *(w for w in self.key_places if w is not Where.OVER)]
         other_scopes = [w for w in (Where.LIST, Where.DIALOG, Where.REPLAY, Where.DEMO) if w not in order]
         half = columns if columns < MIN_TWO_COLUMN_WIDTH else (columns - 4) // 2
@@ -82,7 +104,9 @@ def arrange_in_columns(blocks: list[list[Line]], half: int) -> list[Line]:
 class HelpScreen(ConsoleScreen):
     """The screen for `?`."""
 
+    BINDINGS = build_bindings(Where.HELP)
     MAIN_LIST = HelpList
+    PLACES = (Where.HELP, Where.OVER, Where.SCREEN)
 
     def __init__(self, places: tuple[Where, ...]) -> None:
         super().__init__()
@@ -90,6 +114,12 @@ class HelpScreen(ConsoleScreen):
 
     def compose_body(self) -> ComposeResult:
         yield HelpList(self._places, self.console.keymap)
+
+    def action_other_page(self) -> None:
+        page = self.query_one(HelpList)
+        page.shows_all = not page.shows_all
+        page.first_row = 0
+        page.rebuild()
 
     def action_help(self) -> None:
         self.go_back()
