@@ -13,11 +13,11 @@ from typing import Protocol
 
 import msgspec
 
-from console.model.application import APPLICATION, REPORT_KIND, ApplicationPhase, ApplicationReport
+from console.model.application import APPLICATION, PROBES_PER_S, REPORT_KIND, ApplicationPhase, ApplicationReport
 from console.model.observation import Observation
 from console.observe.clock import Clock
 
-PROBE_PERIOD_S = 0.25
+PROBE_PERIOD_S = 1 / PROBES_PER_S
 REPORT_PERIOD_S = 1.0  # and that of the probes while one is open
 PROBE_DEADLINE_S = 10.0
 AGE_DIGITS = 3

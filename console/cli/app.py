@@ -25,7 +25,7 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
-from console.model.text import clean_line, format_duration
+from console.model.text import clean_line
 from console.model.view import View
 from console.reports.results import Results
 from console.session.options import Options
@@ -61,7 +61,7 @@ class _TestResult(Struct, frozen=True):
 
 @click.group()
 def app() -> None:
-    """Test whether your application survives the faults of its cluster."""
+    """Test whether your application survives faults."""
 
 
 @app.command("test", cls=ApplicationCommand)
@@ -226,14 +226,14 @@ def _build_row(trial: FaultTrial) -> tuple[str, ...]:
     verdict = trial.verdict.value + (", with a panic" if trial.panics and trial.verdict is Survival.SURVIVED else "")
     if trial.reverted_s is None:
         return trial.fault, "-", "-", "-", verdict
-    stall = format_duration(trial.longest_stall_s) if trial.stalls else "none"
+    stall = f"{trial.longest_stall_s:.0f} s" if trial.stalls else "none"
     return trial.fault, _format_return(trial.cluster_back_s), _format_return(trial.application_back_s), stall, verdict
 
 
 def _format_return(seconds: float | None) -> str:
     if seconds is None:
         return "not back"
-    return f"after {format_duration(seconds)}" if seconds else "no outage"
+    return f"after {max(1, round(seconds))} s" if seconds else "no outage"
 
 
 def _print_details(trial: FaultTrial, columns: int) -> None:
@@ -241,7 +241,8 @@ def _print_details(trial: FaultTrial, columns: int) -> None:
     if trial.verdict is Survival.SURVIVED and not trial.panics:
         return
     click.echo()
-    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (trial.reason, trial.control)))}.", columns)
+    reason = "it lived on after a panic" if trial.verdict is Survival.SURVIVED else trial.reason
+    _print_wrapped(f"{trial.fault}: {'; '.join(filter(None, (reason, trial.control)))}.", columns)
     if trial.error and trial.verdict.is_blame and not trial.output:
         _print_wrapped(f"last failed probe: {trial.error}", columns, "  ")
     for panic in trial.panics:

@@ -10,7 +10,6 @@ from msgspec import Struct
 from console.model.application import ApplicationState, Period
 from console.model.application_stats import (
     clip_periods,
-    find_cluster_return,
     is_serving,
     list_cluster_outages,
     list_outages,
@@ -76,7 +75,7 @@ class FaultTrial(Struct, frozen=True):
     verdict: Survival
     reason: str = ""  # one clause
     target: str = ""
-    began_unix: float | None = None
+    began_wall: float | None = None
     reverted_s: float | None = None
     cluster_back_s: float | None = None  # 0 if it did not stall, None if it did not come back
     application_back_s: float | None = None  # likewise
@@ -129,7 +128,7 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
     outage = _choose_outage(cluster, application, injected)
     is_under_fault = fault.fails_over and (outage is None or outage.began < injected.ended)
     cluster_period = injected if is_under_fault else watched
-    cluster_back = find_cluster_return(list_cluster_outages(cluster), cluster_period)
+    cluster_back = _find_matching_return(cluster, cluster_period, outage)
     is_back = is_serving(application)
     lag_s = measure_fault_lag(cluster, zero, injected.ended)
     verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected)
@@ -158,6 +157,14 @@ def _choose_outage(cluster: Cluster, application: ApplicationState, injected: Pe
         return any(measure_lag(cluster, part) > application.within_s for part in parts)
 
     return max(outages, key=lambda outage: (is_late(outage), outage.seconds), default=None)
+
+
+def _find_matching_return(cluster: Cluster, period: Period, outage: Period | None) -> float:
+    """Return the end of the cluster's last outage that began before the application was back; else of its longest."""
+    cluster_outages = clip_periods(list_cluster_outages(cluster), period)
+    earlier_outages = [each for each in cluster_outages if outage is not None and each.began < outage.ended]
+    matching_outage = max(earlier_outages[-1:] or cluster_outages, key=lambda each: each.seconds, default=None)
+    return period.began if matching_outage is None else matching_outage.ended
 
 
 def _judge(

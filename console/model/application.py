@@ -10,6 +10,7 @@ from msgspec import Struct
 APPLICATION = "application probes"  # the source of its observations; no component has a blank in its name
 REPORT_KIND = "report"
 DEFAULT_WITHIN_S = 10.0
+PROBES_PER_S = 4  # while none is open
 SIMULATED_SCHEME = "sim:"  # of a URL that stands for an application of the simulator
 
 

@@ -9,7 +9,7 @@ from statistics import median
 
 from msgspec import Struct
 
-from .application import ApplicationState
+from .application import PROBES_PER_S, ApplicationState
 from .application_stats import list_outages, measure_silence
 from .client_stats import (
     BASELINE_INTERVALS,
@@ -118,7 +118,8 @@ def _build_application_series(application: ApplicationState, intervals: Sequence
         Loss(*outage, measure_application_stall(application, outage)) for outage in list_outages(application)
     )
     rates = [interval.ops for interval in intervals if interval.count][-BASELINE_INTERVALS:]
-    baseline_ops = median(rates) if len(rates) >= RECENT_INTERVALS else None
+    # The console sets the rate, so only the late answers after a stall can exceed it.
+    baseline_ops = min(max(rates), PROBES_PER_S) if len(rates) >= RECENT_INTERVALS else None
     return ThroughputSeries(intervals, baseline_ops, losses, losses[-1] if measure_silence(application) else None)
 
 

@@ -63,6 +63,7 @@ def fold_seconds(
         ({"no_timestamps": range(21, 35), "silent": range(21, 43)}, Survival.SURVIVED, 14, 23),
         ({"no_timestamps": range(21, 61), "silent": range(21, 62)}, Survival.SURVIVED, 40, 42),
         ({"no_timestamps": range(30, 35), "silent": range(21, 40)}, Survival.SURVIVED, 14, 20),  # a lease
+        ({"no_timestamps": {*range(21, 35), 60, 61}, "silent": range(21, 36)}, Survival.SURVIVED, 14, 16),
         ({"failing": (25, 40, 41, 60)}, Survival.SURVIVED, 0, 0),
         ({"unread": range(21, 45), "silent": range(21, 45)}, Survival.SURVIVED, 25, 25),
         ({"no_timestamps": range(21, 35), "silent": range(21, 50)}, Survival.LATE, 14, 30),

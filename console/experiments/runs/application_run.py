@@ -16,7 +16,6 @@ from console.faults.scratch.record import ScratchRecord
 from console.model.experiment import CriterionVerdict, Experiment, Run, RunMark, Sample, Status
 from console.model.fault import Injection, Revert
 from console.model.fault_catalogue import FAULTS
-from console.model.text import format_duration
 from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import audit, runs
@@ -111,7 +110,7 @@ def _build_run(record: TrialRecord, trial: FaultTrial, scratch: ScratchRecord | 
     seen = () if timer is None else tuple((lane, t - timer.zero) for lane, t in timer.lanes if t is not None)
     command = ["chaos-console app test --only", trial.fault, *list_cluster_options(session, scratch)]
     targets = tuple(sorted(each.component for each in record.injections))
-    stall = f"The application stalled for {format_duration(trial.longest_stall_s)}"
+    stall = f"The application stalled for {trial.longest_stall_s:.0f} s"
     return Run(
         id=record.run_id,
         experiment=_build_experiment(record, trial, application.within),

@@ -140,7 +140,7 @@ class ApplicationTest:
         return replace(
             trial,
             target=",".join(each.component for each in injections),
-            began_unix=round(session.resources.clock.wall() - (session.now() - began), 1),
+            began_wall=round(session.resources.clock.wall() - (session.now() - began), 1),
             output=session.application.list_last_lines() if self._application.end else (),
             rollback=rollback,
         )
