@@ -9,12 +9,13 @@ from msgspec import Struct
 
 from console.model.application import ApplicationState, Period
 from console.model.application_stats import (
+    MIN_STALL_S,
     clip_periods,
+    find_lag,
     is_serving,
     list_cluster_outages,
     list_outages,
     list_stalls,
-    measure_fault_lag,
     measure_lag,
 )
 from console.model.cluster import Cluster
@@ -125,13 +126,14 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
     assert application is not None, "no fault is injected before the application is ready"
     zero = injected.began
     watched = Period(zero, cluster.t)
-    outage = _choose_outage(cluster, application, injected)
-    is_under_fault = fault.fails_over and (outage is None or outage.began < injected.ended)
-    cluster_period = injected if is_under_fault else watched
-    cluster_back = _find_matching_return(cluster, cluster_period, outage)
-    is_back = is_serving(application)
-    lag_s = measure_fault_lag(cluster, zero, injected.ended)
-    verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected)
+    cluster_outages = clip_periods(list_cluster_outages(cluster), watched)
+    outages = clip_periods(list_outages(application), watched)
+    lags = {outage: find_lag(cluster_outages, outage) for outage in outages}
+    lag_s = max((lag.seconds for lag in lags.values()), default=0.0)
+    # The row tells of the longest outage, of the late ones if there are any.
+    outage = max(outages, key=lambda each: (lags[each].seconds > application.within_s, each.seconds), default=None)
+    cluster_back = _find_matching_return(cluster_outages, outage)
+    verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected, lag_s)
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
     return FaultTrial(
@@ -139,8 +141,8 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
         verdict=verdict,
         reason=reason,
         reverted_s=round(injected.seconds, 1),
-        cluster_back_s=round(cluster_back - zero, 1) if cluster_back < cluster_period.ended else None,
-        application_back_s=round(outage.ended - zero if outage else 0.0, 1) if is_back else None,
+        cluster_back_s=round(max(0.0, cluster_back - zero), 1) if cluster_back < cluster.t else None,
+        application_back_s=round(outage.ended - zero if outage else 0.0, 1) if is_serving(application) else None,
         lag_s=None if doubt else round(lag_s, 1),
         stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
         error=application.error if application.failures[-1:] > (zero,) else "",
@@ -148,31 +150,23 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
     )
 
 
-def _choose_outage(cluster: Cluster, application: ApplicationState, injected: Period) -> Period | None:
-    """Return the outage that the row tells of: the longest one, of the late ones if there are any."""
-    outages = clip_periods(list_outages(application), Period(injected.began, cluster.t))
+def _find_matching_return(cluster_outages: Sequence[Period], outage: Period | None) -> float:
+    """Return the cluster's return that goes with an outage of the application; without one, after its longest outage.
 
-    def is_late(outage: Period) -> bool:
-        parts = (outage, *clip_periods([outage], injected))
-        return any(measure_lag(cluster, part) > application.within_s for part in parts)
-
-    return max(outages, key=lambda outage: (is_late(outage), outage.seconds), default=None)
-
-
-def _find_matching_return(cluster: Cluster, period: Period, outage: Period | None) -> float:
-    """Return the end of the cluster's last outage that began before the application was back; else of its longest."""
-    cluster_outages = clip_periods(list_cluster_outages(cluster), period)
-    earlier_outages = [each for each in cluster_outages if outage is not None and each.began < outage.ended]
-    matching_outage = max(earlier_outages[-1:] or cluster_outages, key=lambda each: each.seconds, default=None)
-    return period.began if matching_outage is None else matching_outage.ended
+    That is the last return before the application's lag, or before its own return. It is 0 if there was none.
+    """
+    if outage is None:
+        return max(cluster_outages, key=lambda each: each.seconds, default=Period(0.0, 0.0)).ended
+    lag = find_lag(cluster_outages, outage)
+    limit = lag.ended if lag.seconds > MIN_STALL_S and lag.began > outage.began else outage.ended
+    return max((each.ended for each in cluster_outages if each.began < limit), default=0.0)
 
 
 def _judge(
-    fault: ApplicationFault, cluster: Cluster, application: ApplicationState, injected: Period
+    fault: ApplicationFault, cluster: Cluster, application: ApplicationState, injected: Period, lag_s: float
 ) -> tuple[Survival, str]:
     if application.end:
         return Survival.CRASHED, f"its process ended with {application.end}"
-    lag_s = measure_fault_lag(cluster, injected.began, injected.ended)
     lag = format_duration(lag_s)
     if lag_s <= application.within_s:
         return Survival.SURVIVED, f"it was never more than {application.within_s:g} s behind the cluster"
@@ -181,7 +175,8 @@ def _judge(
     at_revert = [outage for outage in list_outages(application) if outage.began < injected.ended <= outage.ended]
     lag_at_revert_s = max((measure_lag(cluster, part) for part in clip_periods(at_revert, injected)), default=0.0)
     if fault.fails_over and lag_at_revert_s > application.within_s:
-        return Survival.AFTER_REVERT, f"the cluster served for {lag} without it, until the fault was reverted"
+        served = format_duration(lag_at_revert_s)
+        return Survival.AFTER_REVERT, f"the cluster served for {served} without it, until the fault was reverted"
     return Survival.LATE, f"it served again {lag} after the cluster, and {application.within_s:g} s are allowed"
 
 

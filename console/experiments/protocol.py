@@ -9,7 +9,8 @@ import asyncio
 from collections.abc import Callable
 
 from console.model import abort_conditions
-from console.model.application_stats import measure_fault_lag
+from console.model.application import Period
+from console.model.application_stats import measure_lag
 from console.model.consistency import CHECKED_COMPONENT, CheckState, format_counts
 from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
@@ -176,7 +177,7 @@ class Execution:
         if state.began is not None:
             state.incidents |= {i.id: i for i in incidents if i.ended is None or i.opened >= state.began}
             if cluster.workload.by_application and cluster.reads.find_present_round(cluster.t) is not None:
-                state.application_lag_s = measure_fault_lag(cluster, state.began, state.revert_began)
+                state.application_lag_s = measure_lag(cluster, Period(state.began, cluster.t))
         watch = self._watches.get(state.phase)
         if watch is None or self._stop.is_set():
             return

@@ -1,7 +1,7 @@
 """The outages of the application, and how far they outlast those of the cluster (docs/applications.md).
 
-The cluster serves while the console's own reads are served and PD gives timestamps. The *lag* of an outage is the time
-from the cluster's last return until the application's.
+The cluster serves while the console's own reads are served and PD gives timestamps. The *lag* of an outage is its
+longest part in which the cluster served.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ MIN_STALL_S = 2.0  # without a probe that passes; while one is open, the next fo
 # So many failed probes are an outage although others pass between them, if each is sent so soon after the one before.
 MIN_FAILURES = 3
 MAX_FAILURE_GAP_S = 5.0
+LEASE_S = 10.0  # raft-store-max-leader-lease, and one round
 MAX_ROUND_GAP = 3  # rounds; if more are missing, it is not known that the cluster served meanwhile
 
 
@@ -85,30 +86,39 @@ def find_cluster_return(cluster_outages: Iterable[Period], period: Period) -> fl
     return max((outage.ended for outage in clip_periods(cluster_outages, period)), default=period.began)
 
 
+def find_lag(cluster_outages: Iterable[Period], outage: Period) -> Period:
+    """Return the longest part of an outage of the application in which the cluster served without a break.
+
+    A leader that is cut off answers reads until its lease ends, while writes stall at once. So the time before the
+    cluster's first outage counts only beyond a lease.
+    """
+    edges = [t for each in clip_periods(cluster_outages, outage) for t in each]
+    if not edges:
+        return outage
+    times = [outage.began, max(outage.began, edges[0] - LEASE_S), *edges[1:], outage.ended]
+    return max(map(Period, times[::2], times[1::2]), key=lambda part: (part.seconds, part.began))
+
+
 def measure_lag(cluster: Cluster, period: Period) -> float:
     """Return the longest lag within a period; 0 without an application."""
     if cluster.application is None:
         return 0.0
     cluster_outages = list_cluster_outages(cluster)
     outages = clip_periods(list_outages(cluster.application), period)
-    return max((outage.ended - find_cluster_return(cluster_outages, outage) for outage in outages), default=0.0)
-
-
-def measure_fault_lag(cluster: Cluster, began: float, revert_began: float | None) -> float:
-    """Return the longest lag since a fault began. A stall that the revert causes excuses no earlier lag."""
-    turn = cluster.t if revert_began is None else revert_began
-    return max(measure_lag(cluster, Period(began, turn)), measure_lag(cluster, Period(turn, cluster.t)))
+    return max((find_lag(cluster_outages, outage).seconds for outage in outages), default=0.0)
 
 
 def describe_lag(cluster: Cluster) -> str:
-    """Return one clause if the application is stalled and later than it may be; else an empty text."""
+    """Return one clause if the cluster serves, and the application is stalled and late; else an empty text."""
     application = cluster.application
     if application is None or not (stalled_s := measure_silence(application)):
         return ""
-    lag_s = measure_lag(cluster, Period(application.t - stalled_s, application.t))
-    if lag_s <= application.within_s:
+    stall = Period(application.t - stalled_s, application.t)
+    cluster_outages = list_cluster_outages(cluster)
+    served_s = stall.ended - find_cluster_return(cluster_outages, stall)
+    if served_s < MIN_STALL_S or find_lag(cluster_outages, stall).seconds <= application.within_s:
         return ""
-    serves = "serves again" if stalled_s - lag_s > MIN_STALL_S else "serves"
+    serves = "serves again" if stalled_s - served_s > MIN_STALL_S else "serves"
     return f"the cluster {serves}, and the application has not for {format_duration(stalled_s)}"
 
 

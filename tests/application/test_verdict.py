@@ -71,6 +71,13 @@ def fold_seconds(
         ({"silent": range(72, 90)}, Survival.LATE, 0, 70),
         ({"no_timestamps": range(21, 35), "silent": range(21, 72)}, Survival.AFTER_REVERT, 14, 52),
         ({"no_timestamps": {*range(21, 35), 71, 72, 73}, "silent": range(21, 74)}, Survival.AFTER_REVERT, 14, 54),
+        (
+            {"no_timestamps": range(21, 35), "unread": range(67, 73), "silent": range(21, 72)},
+            Survival.AFTER_REVERT,
+            14,
+            52,
+        ),
+        ({"no_timestamps": range(70, 74), "silent": range(21, 74)}, Survival.AFTER_REVERT, 53, 54),
         ({"no_timestamps": range(21, 35), "silent": range(21, 111)}, Survival.NEVER, 14, None),
         ({"failing": range(21, 111)}, Survival.NEVER, 0, None),
         ({"silent": range(21, 111), "phase": "ended", "end": "exit code 1"}, Survival.CRASHED, 0, None),

@@ -135,7 +135,7 @@ class ApplicationTest:
             self._stop_reason = f"the revert of {fault.name} is {rollback.value}"
             doubt = doubt or self._stop_reason
         elif not await self._watch_recovery(lambda: False):
-            doubt = doubt or f"the cluster itself did not serve again within {MAX_RECOVERY_S:g} s of the revert"
+            doubt = doubt or "the cluster itself was not seen to serve steadily after the revert"
         trial = evaluate_trial(fault, session.cluster, injected, doubt)
         return replace(
             trial,
@@ -185,7 +185,7 @@ class ApplicationTest:
         if has_ended():
             return "the fault was reverted before the test had ended"
         if not has_failed_over:
-            return f"the cluster itself did not fail over within {MAX_RECOVERY_S:g} s"
+            return "the cluster itself was not seen to serve steadily under the fault"
         record.add_mark("failed over", self._describe_application())
         return ""
 
