@@ -200,7 +200,7 @@ def is_cluster_needed(question: str, mode: str) -> bool:
     advice_mode = load_modes().get(mode or DEFAULT_MODE)
     if advice_mode is not None and advice_mode.section:
         return any(SECTION_TOPICS[name].reads_cluster for part in advice_mode.section for name in part.facts)
-    choice = choose_topic(parse_question(question, None), may_guess=True)  # the cluster's state may decide the topic
+    choice = choose_topic(parse_question(question, None))
     return choice is not None and choice.topic.reads_cluster
 
 

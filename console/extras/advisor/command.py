@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import shutil
 import sys
+import textwrap
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
@@ -30,7 +32,7 @@ from console.extras.advisor.live_facts import PERCENTILE_WORDS
 from console.extras.advisor.recorded import add_recording
 from console.model.cluster_level import count_well
 from console.model.component import Role
-from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
+from console.model.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
 from console.model.exit_codes import ExitCode
 from console.model.measures import measure_stores_p99_ms
 from console.model.session_api import AdvisorApi
@@ -41,12 +43,14 @@ from console.storage import StorageError
 from console.storage.database import open_database
 
 from .file_facts import read_attachment
-from .prompts import load_modes, translate_question
+from .manual_facts import wrap_sections
+from .prompts import DEFAULT_MODE, load_modes, translate_question
 from .service import build_offline_advisor
 from .topic_choice import describe_unknown_command
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
+MIN_COLUMNS, MAX_COLUMNS = 40, 100
 _SHELL_COMMANDS = {"/stats": "kpi", "/search": "search", "/ack": "tickets ack", "/revert": "revert"}
 
 
@@ -79,13 +83,13 @@ def ask(
 ) -> int:
     """Ask about the cluster, a ticket, a fault or the manual.
 
-    Rules answer from the cluster's state, the database and the manual, and name their sources; with ANTHROPIC_API_KEY
-    or a local server, a model answers from the same facts. Commands that would help are listed and never run.
+    Rules answer a question about the cluster or its past; any other gets the three best sections of the manual. With
+    ANTHROPIC_API_KEY or a local server, a model answers from the same facts. Commands are listed and never run.
 
     \b
     Examples:
       chaos-console ask what is wrong
-      chaos-console ask how do I tell a pause from a partition
+      chaos-console ask how do I uninstall
       chaos-console ask --mode review change.diff
       git diff | chaos-console ask --mode review -
       chaos-console ask --ticket T3 and how often did that happen
@@ -143,11 +147,11 @@ async def _stream_answer(options: Options, request: AskRequest, write: Callable[
         aclosing(advisor.ask(question, request.mode, request.ticket, material)) as growing,
     ):
         async for answer in growing:
-            if answer.text.startswith(
-                written_text
-            ):  # the commands that a model proposes are cut from its text at the end
-                write(answer.text[len(written_text) :])
-                written_text = answer.text
+            is_by_rules = answer.author == RULES_AUTHOR and answer.mode == DEFAULT_MODE
+            text = wrap_sections(answer.text, _measure_columns()) if is_by_rules else answer.text
+            if text.startswith(written_text):  # the commands that a model proposes are cut from its text at the end
+                write(text[len(written_text) :])
+                written_text = text
     return answer
 
 
@@ -198,6 +202,10 @@ def _is_state_known(view: View) -> bool:
     return is_load_known and count_well(view.cluster, Role.STORE) is not None
 
 
+def _measure_columns() -> int:
+    return max(MIN_COLUMNS, min(shutil.get_terminal_size().columns, MAX_COLUMNS))
+
+
 def _write_piece(piece: str) -> None:
     click.echo(piece, nl=False)
     sys.stdout.flush()
@@ -211,12 +219,15 @@ def _write_footer(answer: Advice) -> None:
         for p in answer.proposals:
             click.echo(f"  {p.line}{f'   {p.why}' if p.why else ''}")
     if answer.sources:
-        click.echo(f"\nfrom {'; '.join(answer.sources)}")
+        sources = f"from {'; '.join(answer.sources)}"
+        if len(sources) > _measure_columns():
+            sources = "from " + ";\n     ".join(answer.sources)
+        click.echo(f"\n{sources}")
     if answer.tokens_in:
         price = "" if answer.cost_usd is None else f", about {answer.cost_usd:.4f} USD"
         click.echo(f"{answer.author}: {answer.tokens_in:,} tokens in, {answer.tokens_out:,} out{price}")
     if answer.note:
-        click.echo(answer.note)
+        click.echo(textwrap.fill(answer.note, _measure_columns()))
 
 
 def _record_answer(file: Path, answer: Advice) -> None:

@@ -9,12 +9,11 @@ from functools import cache, lru_cache
 from pathlib import Path
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps, toml_text
 from console.model.text import pluralize
 
-from . import manual_index, manual_lookup
+from . import code_index, manual_pages
 from .capacity_facts import describe_redundancy
 from .example_index import Example, ExampleIndex
 from .fact import AdviceRequest, Fact
@@ -101,7 +100,7 @@ def describe_options(request: AdviceRequest) -> list[Fact]:
 
 
 def _read_steps(kind: ChangeKind) -> str:
-    return manual_index.read_whole_sections(EXTENDING_PAGE).get(kind.name, "")
+    return manual_pages.read_whole_sections(EXTENDING_PAGE).get(kind.name, "")
 
 
 def _list_named_packages(text: str) -> list[str]:
@@ -129,27 +128,29 @@ def _list_subject_words(request: AdviceRequest) -> list[str]:
     return [w for w in request.question.words if w not in TASK_WORDS]
 
 
-def _load_packages() -> dict[str, manual_index.Section]:
+def _load_packages() -> dict[str, code_index.Description]:
     """Return each package's row in the table of packages, without the name of the page."""
-    rows = manual_index.list_sections(ARCHITECTURE_PAGE)
-    packages = {match[1]: replace(row, where="") for row in rows if (match := _PACKAGE_ROW.match(row.text))}
+    rows = manual_pages.split_lines(manual_pages.load_pages().get(ARCHITECTURE_PAGE, ""))
+    packages = {match[1]: code_index.Description("", row) for row in rows if (match := _PACKAGE_ROW.match(row))}
     return {package: row for package, row in packages.items() if package != "extras"}  # each extra has a row of its own
 
 
 def _find_packages(words: Sequence[str]) -> list[str]:
     """Return the packages whose purpose and best modules cover most of the words."""
     scores = {
-        package: manual_index.measure_coverage(row, words)
-        + sum(manual_index.measure_coverage(module, words) for module in _find_modules(package, words)) / MAX_MODULES
+        package: code_index.measure_coverage(row, words)
+        + sum(code_index.measure_coverage(module, words) for module in _find_modules(package, words)) / MAX_MODULES
         for package, row in _load_packages().items()
     }
     best = sorted(scores, key=lambda package: -scores[package])[:MAX_PACKAGES]
-    return [package for package in best if scores[package] > manual_index.MIN_RELATIVE_SCORE * scores[best[0]]]
+    return [package for package in best if scores[package] > code_index.MIN_RELATIVE_SCORE * scores[best[0]]]
 
 
-def _find_modules(package: str, words: Sequence[str]) -> list[manual_index.Section]:
-    modules = (m for m in manual_index.list_sections(f"console/{package}/", code=True) if "__init__" not in m.where)
-    coverages = {module: manual_index.measure_coverage(module, words) for module in modules}
+def _find_modules(package: str, words: Sequence[str]) -> list[code_index.Description]:
+    modules = (
+        m for m in code_index.list_modules() if m.where.startswith(f"console/{package}/") and "__init__" not in m.where
+    )
+    coverages = {module: code_index.measure_coverage(module, words) for module in modules}
     return sorted((m for m in coverages if coverages[m]), key=lambda m: -coverages[m])[:MAX_MODULES]
 
 
@@ -169,11 +170,17 @@ def _read_imports() -> dict[str, set[str]]:
     return imports
 
 
+def _normalize_words(text: str) -> str:
+    """Return the words in lower case and in the singular, without hyphens."""
+    words = re.findall(r"\w+", text.lower().replace("'", ""))
+    return " ".join(w[:-1] if len(w) > 3 and w.endswith("s") and not w.endswith("ss") else w for w in words)
+
+
 def _quote_section(words: Sequence[str]) -> list[Fact]:
     """Return the section whose heading names a word of the question, such as `A detector`, the first word first."""
-    for word in map(manual_lookup.normalize_words, words):
+    for word in map(_normalize_words, words):
         for page in DESIGN_PAGES:
-            for title, text in manual_index.read_whole_sections(page).items():
-                if word in manual_lookup.normalize_words(title).split():
+            for title, text in manual_pages.read_whole_sections(page).items():
+                if word in _normalize_words(title).split():
                     return [Fact(f"**{title}**\n\n{text}", f"{page}: {title}")]
     return []

@@ -19,16 +19,15 @@ from msgspec import Struct
 
 from console.boundary import caps, toml_text
 
-from .manual_index import find_manual_root
-from .wording import IDLE_WORDS
+from .manual_pages import read_whole_sections
+from .wording import IDLE_WORDS, load_word_groups
 
 Label = tuple[str, str]  # a topic and a detail
 UNSEEN_COUNT = 0.02  # added to each count, so that a missing feature rules no label out
 LIKELIHOOD_POWER = 0.3  # 0 leaves the choice to the nearest examples
 EXAMPLE_FOLDER = Path(__file__).parent / "examples"
-WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"
-PAGE_TOPIC = "manual"  # each of its details is an answer of its own
-OUTSIDE_TOPIC = "outside"  # its examples are no business of the console
+QUESTIONS_PAGE = "docs/questions.md"
+MANUAL_TOPIC = "manual"  # its examples are the headings of the page of questions
 MAX_NEIGHBOURS = 5  # examples of a topic whose similarities count together
 MIN_SPELLING_SIMILARITY = 0.88  # from which on an unknown word counts as a misspelt known one
 MIN_SPELLED_LENGTH = 4  # characters; shorter words must be right
@@ -85,12 +84,12 @@ class Example(Struct, frozen=True):
 
     text: str
     topic: str
-    detail: str = ""  # what of the topic it asks for, such as the kinds of faults, or empty
+    detail: str = ""  # what of the topic it asks for, or empty
 
     @property
     def answer(self) -> tuple[str, str]:
         """The topic; for pages of the manual, with the page."""
-        return self.topic, self.detail if self.topic == PAGE_TOPIC else ""
+        return self.topic, self.detail if self.topic == MANUAL_TOPIC else ""
 
 
 class Match(Struct, frozen=True):
@@ -108,10 +107,7 @@ class ExampleIndex:
     def __init__(self, examples: Sequence[Example], groups_by_word: dict[str, tuple[str, ...]]) -> None:
         self.examples = examples
         self._groups = groups_by_word
-        outside_words = {w for e in examples if e.topic == OUTSIDE_TOPIC for w in split_words(e.text)}
-        inside_words = {w for e in examples if e.topic != OUTSIDE_TOPIC for w in split_words(e.text)}
-        self._subject_words = inside_words | groups_by_word.keys()
-        self._vocabulary = self._subject_words | outside_words
+        self._vocabulary = {w for e in examples for w in split_words(e.text)} | groups_by_word.keys()
         features = [self._list_features(e.text) for e in examples]
         self._weights = _weigh_features(features, [e.answer for e in examples])
         self._answer_counts = FeatureCounts(features, [e.answer for e in examples])
@@ -159,12 +155,12 @@ class ExampleIndex:
         return tuple(detail for (_, detail), _ in self._detail_counts.reweigh_scores(scores, features, without))
 
     def find_strange_words(self, text: str) -> tuple[list[str], float]:
-        """Return the words of a question that no example about the console has, and their share, 0 to 1.
+        """Return the words of a question that no example has, and their share, 0 to 1.
 
         Words that occur in all kinds of questions do not count.
         """
         words = [w for w in split_words(text) if len(w) > 1 and w not in IDLE_WORDS]
-        strange = [w for w in words if self._correct_spelling(w) not in self._subject_words]
+        strange = [w for w in words if self._correct_spelling(w) not in self._vocabulary]
         return strange, len(strange) / max(1, len(words))
 
     def find_unexplained_words(self, text: str, match: Match) -> list[str]:
@@ -250,27 +246,17 @@ def load_index() -> ExampleIndex:
 
 def _read_examples() -> Iterable[Example]:
     """Yield the examples of all files, and the headings of the manual's page of questions."""
-    headings = _read_headings()
     for path in sorted(EXAMPLE_FOLDER.glob("*.toml")):
         for topic, topic_examples in _read_table(path).items():
             details = topic_examples if isinstance(topic_examples, dict) else {"": topic_examples}
             yield from (Example(text, topic, detail) for detail, texts in details.items() for text in texts)
-            if topic == PAGE_TOPIC:
-                for start in details:
-                    wordings = {w for h in headings if h.startswith(start) for w in (h, *h.split(", "))}
-                    yield from (Example(text, topic, start) for text in sorted(wordings))
-
-
-def _read_headings() -> list[str]:
-    root = find_manual_root()
-    text = (root / "questions.md").read_text(encoding="utf-8") if root is not None else ""
-    return [line.removeprefix("### ") for line in text.splitlines() if line.startswith("### ")]
+    yield from (Example(heading, MANUAL_TOPIC, heading) for heading in read_whole_sections(QUESTIONS_PAGE))
 
 
 def _read_groups() -> dict[str, tuple[str, ...]]:
     groups = defaultdict[str, list[str]](list)
-    for group, words in _read_table(WORD_GROUPS_FILE).items():
-        for word in words.split():
+    for group, words in load_word_groups().items():
+        for word in words:
             groups[word].append(group)
     return {word: tuple(group_words) for word, group_words in groups.items()}
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 
 from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
-from console.faults.platform import load_platform
 from console.model.component import Role
 from console.model.correct_diagnosis import find_answer_word, is_usually_invisible
 from console.model.diagnosis import SuggestedAction
@@ -18,11 +17,7 @@ from .fact import AdviceRequest, Fact
 _DEFAULT_TARGETS = {Role.STORE: "random", Role.PD: "pd-leader", Role.LOAD: "load"}
 PROPOSED_DURATION_S = 60
 _PD_AS_TARGET = r"\bpd(?:'s)?[ -](?:leader|follower|member|node)"
-_BETWEEN_PEERS = (
-    r"\bbetween (?:(?:the|two|\d) )*(?:stores|nodes|tikvs|tikv-?\d+ and tikv)"  # `partition` cuts off clients too
-)
 _DURATION_PATTERN = re.compile(r"(?i)\bfor (\d{1,4}) ?(s|secs?|seconds?|m|mins?|minutes?)\b")
-_KINDS = load_platform().kinds
 
 
 def describe_faults(request: AdviceRequest) -> list[Fact]:
@@ -30,32 +25,6 @@ def describe_faults(request: AdviceRequest) -> list[Fact]:
     named_kinds = [k for k in request.question.faults if k in FAULTS]
     apart = _compare_faults(named_kinds[0], named_kinds[1]) if len(named_kinds) > 1 else []
     return [*apart, *(_describe_fault(FAULTS[k], request) for k in named_kinds[:2])]
-
-
-def suggest_faults(request: AdviceRequest) -> list[Fact]:
-    """Return the kinds that cause the effect which the question asks for, with their signs, or those that it names."""
-    kinds = [k for k in request.detail.split(", ") if k in _KINDS]
-    if {"partition", "isolate-peers"} <= set(kinds) and request.question.has_match(_BETWEEN_PEERS):
-        return [_describe_fault(FAULTS["isolate-peers"], request)]
-    if not kinds or set(kinds) & set(request.question.faults):
-        return describe_faults(request)
-    if len(kinds) < 2:
-        return [_describe_fault(_KINDS[k].spec, request) for k in kinds]
-    specs = [_KINDS[k].spec for k in kinds]
-    lines = [f"- **{s.kind}**: {s.signature}" for s in specs]
-    proposals = tuple(p for s in specs for p in propose_injection(s, request))
-    return [Fact("\n".join(["Faults that cause this, with their signs:", "", *lines]), "docs/faults.md", proposals)]
-
-
-def list_kinds(request: AdviceRequest) -> list[Fact]:
-    """Return all kinds by family, without those that cannot work here."""
-    usable = None if request.cluster_view is None else {e.fault.kind for e in request.view.faults if e.availability.ok}
-    families: dict[str, list[str]] = {}
-    for kind in _KINDS.values():
-        if not usable or kind.spec.kind in usable:
-            families.setdefault(kind.spec.family, []).append(kind.spec.kind)
-    rows = [f"- {family}: {', '.join(names)}" for family, names in families.items()]
-    return [Fact("\n".join(["The faults that can be injected, and are reverted:", "", *rows]), "docs/faults.md")]
 
 
 def _describe_fault(spec: Fault, request: AdviceRequest) -> Fact:
@@ -128,16 +97,3 @@ def _list_scenarios(kind: str) -> list[Scenario]:
 def _has_kind(scenario: str, kind: str) -> bool:
     definition = load_scenarios().get(scenario)
     return definition is not None and kind in definition.kinds
-
-
-def describe_scenarios(request: AdviceRequest) -> list[Fact]:
-    """Return the failure scenarios that the question names by their id."""
-    return [_describe_scenario(s) for s in load_scenarios().values() if s.id in request.question.text.lower().split()]
-
-
-def _describe_scenario(scenario: Scenario) -> Fact:
-    looks = "; ".join(f"{signal}: {text}" for signal, text in scenario.signature.items())
-    return Fact(
-        f"**{scenario.name}** ({scenario.id}). {looks}. What to do: {scenario.action}",
-        f"failure scenario {scenario.number}",
-    )

@@ -21,7 +21,7 @@ from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure
 from console.model.text import pluralize
 from console.model.view import View
 
-from . import manual_lookup
+from . import key_names
 from .fact import AdviceRequest, Fact, format_list, format_live_source
 
 MOST_INCIDENTS = 3
@@ -32,7 +32,6 @@ DRILL_NOTICE = "What is wrong is for you to find out: `:answer KIND COMPONENT` s
 _REFUSAL_START = "refused "  # of a line of the timeline
 FAULT_KEYS = {"f", "enter", "ctrl+r", "A"}  # a question that names one of them is about injecting
 _INJECTION_WORDS = re.compile(r"\b(?:inject|experiments?)\b", re.IGNORECASE)
-REASONS_PAGE = "Why was my injection refused"
 
 
 def _list_open(view: View) -> list[Incident]:
@@ -385,13 +384,12 @@ def describe_injections(request: AdviceRequest) -> list[Fact]:
 
 def describe_block(request: AdviceRequest) -> list[Fact]:
     """Return what blocks injections now, with its remedy; otherwise the last refusal, and where the key works."""
-    named_keys = manual_lookup.find_named_keys(request.question.text)
+    named_keys = key_names.find_named_keys(request.question.text)
     facts = (
         [] if FAULT_KEYS.intersection(named_keys) else [fact for key in named_keys[:1] for fact in _describe_key(key)]
     )
     if request.cluster_view is None:
-        page = manual_lookup.find_answer(REASONS_PAGE)
-        return facts or ([Fact(page.text, page.where)] if page is not None else [])
+        return facts
     reasons = _list_blocks(request.view, is_secret=request.sources.has_secret or request.sources.in_drill)
     is_view_only = request.view.read_only or request.view.playback is not None
     if facts and not is_view_only and not _INJECTION_WORDS.search(facts[0].text):
@@ -409,13 +407,13 @@ def describe_block(request: AdviceRequest) -> list[Fact]:
 
 def _describe_key(name: str) -> list[Fact]:
     """Return where a key works and what it does there."""
-    key_rows = manual_lookup.describe_key(name)
+    key_rows = key_names.describe_key(name)
     lines = (
         [f"`{name}` works only here:", "", *(f"- {text}" for text in key_rows)]
         if key_rows
         else [f"`{name}` does nothing."]
     )
-    return [Fact("\n".join(lines), manual_lookup.KEYS_PAGE)]
+    return [Fact("\n".join(lines), key_names.KEYS_PAGE)]
 
 
 def _list_blocks(view: View, *, is_secret: bool) -> list[tuple[str, tuple[SuggestedAction, ...]]]:

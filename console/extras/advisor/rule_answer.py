@@ -10,21 +10,22 @@ from msgspec.structs import replace
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
 from console.model.text import clean_block, clean_line
 
-from .example_index import OUTSIDE_TOPIC, split_words
+from .example_index import split_words
 from .fact import AdviceRequest, Fact
 from .grounding import is_possible, remove_duplicates
 from .history_facts import search_records
 from .live_facts import describe_unknown_components
+from .manual_facts import search_manual
 from .prompts import AdviceMode, AnswerSection
-from .topic_choice import choose_topic, find_page, narrow_request
+from .topic_choice import Choice, choose_topic, narrow_request
 from .topics import SECTION_TOPICS, Topic, gather_topic
 
 MAX_TEXT_LENGTH = 12_000
 UNDERSTOOD_NOTICE = "This answers the question"
 NO_CLUSTER = "No cluster is being looked at"
 NO_ANSWER = (
-    "I don't know. You can ask how the cluster is, what to do, what happened since yesterday, how to cause an effect, "
-    "why a key does nothing, or what a word means. `ctrl+f` searches everything that is written down."
+    "I don't know: no word of the question is in the manual. Try other words, or ask how the cluster is, what to do, "
+    "or what happened since yesterday."
 )
 
 
@@ -34,31 +35,39 @@ async def gather_facts(
     """Return the facts for each section, or all together if the mode has no sections.
 
     Args:
-        for_model: A model can tell whether facts fit, so it gets those of the nearest topic even if the rules are
-            undecided.
+        for_model: A model gets more of each section of the manual.
     """
     if not mode.section:
-        return [(None, await _gather_for_question(request, may_guess=for_model))]
+        return [(None, await _gather_for_question(request, for_model=for_model))]
     return [
         (part, await _gather_topics((SECTION_TOPICS[name] for name in part.facts), request)) for part in mode.section
     ]
 
 
-async def _gather_for_question(request: AdviceRequest, *, may_guess: bool) -> list[Fact]:
-    choice = await asyncio.to_thread(
-        choose_topic, request.question, request.cluster_view, request.ticket, may_guess=may_guess
-    )
+async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> list[Fact]:
+    """Return the facts about the state, the manual's best sections, or in doubt both."""
+    choice = await asyncio.to_thread(choose_topic, request.question, request.cluster_view, request.ticket)
     if choice is None:
-        return await search_records(request)
+        facts = await search_records(request)
+    else:
+        facts = await _gather_for_choice(choice, request, for_model=for_model)
+        is_known = split_words(choice.understood_as) in ([], split_words(request.question.text))
+        lacks_state = request.cluster_view is None and choice.topic.reads_cluster and not is_known
+        if facts and choice.is_certain and not lacks_state:
+            return facts
+    return [*facts, *await asyncio.to_thread(search_manual, request, for_model=for_model)]
+
+
+async def _gather_for_choice(choice: Choice, request: AdviceRequest, *, for_model: bool) -> list[Fact]:
     if choice.topic.needs_cluster and request.cluster_view is None:
-        reason = f" ({request.sources.no_cluster})" if request.sources.no_cluster else ""
+        reason = f" ({request.sources.no_cluster})" if request.sources.no_cluster and choice.is_certain else ""
         return [Fact(f"{NO_CLUSTER}{reason}.", "live state")]
     facts = await gather_topic(choice.topic, narrow_request(request, choice.detail))
     if facts and choice.topic.reads_cluster:
         facts = [*describe_unknown_components(request), *facts]
-    if facts and not may_guess and split_words(choice.understood_as) not in ([], split_words(request.question.text)):
+    if facts and not for_model and split_words(choice.understood_as) not in ([], split_words(request.question.text)):
         facts[0] = replace(facts[0], text=f'{UNDERSTOOD_NOTICE} "{choice.understood_as}":\n\n{facts[0].text}')
-    return facts or find_page(request.question, is_outside=choice.topic.name == OUTSIDE_TOPIC)
+    return facts
 
 
 async def _gather_topics(topics: Iterable[Topic], request: AdviceRequest) -> list[Fact]:

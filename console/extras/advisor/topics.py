@@ -9,20 +9,19 @@ from msgspec import Struct
 
 from . import (
     capacity_facts,
+    code_index,
     design_facts,
+    fault_facts,
     file_facts,
     history_facts,
     incident_facts,
     live_facts,
     manual_facts,
-    manual_index,
-    manual_lookup,
     system_facts,
     tension_facts,
 )
 from .fact import AdviceRequest, Fact
 
-MIN_SECTION_COVERAGE = 0.5
 FactGatherer = Callable[[AdviceRequest], list[Fact] | Awaitable[list[Fact]]]
 
 
@@ -49,27 +48,10 @@ async def gather_topic(topic: Topic, request: AdviceRequest) -> list[Fact]:
     return await facts if inspect.isawaitable(facts) else facts
 
 
-def search_pages(request: AdviceRequest) -> list[Fact]:
-    """Search the manual for pages that contain about half of the question or more."""
-    words = request.question.words
-    sections = manual_index.find_sections(words)
-    return [Fact(s.text, s.where) for s in sections if manual_index.measure_coverage(s, words) >= MIN_SECTION_COVERAGE]
-
-
 def search_modules(request: AdviceRequest) -> list[Fact]:
     """Return the modules that match the question, each with the first line of its docstring."""
-    sections = manual_index.find_sections(request.question.words, code=True)
-    return [Fact(f"`{s.where}`: {s.text.splitlines()[0]}", s.where) for s in sections]
-
-
-def quote_manual(request: AdviceRequest) -> list[Fact]:
-    """Return the manual's answer to a known question."""
-    section = manual_lookup.find_answer(request.detail)
-    return [Fact(section.text, f"{section.where}")] if section is not None else []
-
-
-def _answer_about_data(request: AdviceRequest) -> list[Fact]:
-    return [*quote_manual(request), *live_facts.describe_data_safety(request)]
+    modules = code_index.find_modules(request.question.words)
+    return [Fact(f"`{m.where}`: {m.text.splitlines()[0]}", m.where) for m in modules]
 
 
 def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
@@ -77,31 +59,8 @@ def _weigh_explanations(request: AdviceRequest) -> list[Fact]:
     return incident_facts.compare_explanations(request) or live_facts.describe_open_incidents(request)
 
 
-def explain_terms(request: AdviceRequest) -> list[Fact]:
-    """Return the glossary's entries for the terms in the question, or the description of a fault."""
-    definitions = manual_lookup.find_definitions(request.question.text)
-    return (
-        [Fact(s.text, manual_lookup.GLOSSARY_PAGE) for s in definitions]
-        or manual_facts.describe_faults(request)
-        or manual_facts.describe_scenarios(request)
-    )
-
-
-def explain_keys(request: AdviceRequest) -> list[Fact]:
-    """Return the function of a key that is named, or the key for a function."""
-    named_keys = manual_lookup.find_named_keys(request.question.text)
-    lines = [line for key in named_keys[:1] for line in manual_lookup.describe_key(key)]
-    lines = lines or manual_lookup.describe_key_of(request.detail)
-    return [Fact("\n".join(f"- {line}" for line in lines), manual_lookup.KEYS_PAGE)] if lines else []
-
-
-def _find_nothing(request: AdviceRequest) -> list[Fact]:  # noqa: ARG001 - whatever is asked
-    return []
-
-
 DOCUMENT_TOPIC = Topic("document", system_facts.write_document, needs_cluster=True)
-# The manual's answers to which the cluster adds something, by the beginning of their heading.
-LIVE_PAGE_TOPICS = {"Is my data safe": Topic("manual", _answer_about_data, prefers_cluster=True)}
+CODE_TOPIC = Topic("code", search_modules)
 # The names are those in the files of examples.
 QUESTION_TOPICS = {
     t.name: t
@@ -125,13 +84,7 @@ QUESTION_TOPICS = {
         Topic("capacity", capacity_facts.describe_capacity, prefers_cluster=True),
         Topic("history", history_facts.describe_history, of_incident=True),
         Topic("runs", history_facts.describe_runs),
-        Topic("kinds", manual_facts.list_kinds),
-        Topic("faults", manual_facts.suggest_faults, prefers_cluster=True),
-        Topic("term", explain_terms),
-        Topic("keys", explain_keys),
-        Topic("code", search_modules),
-        Topic("manual", quote_manual),
-        Topic("outside", _find_nothing),
+        Topic("data", live_facts.describe_data_safety, prefers_cluster=True),
     )
 }
 # The names are those in the files of console/extras/advisor/prompts.
@@ -155,9 +108,9 @@ _OFFLINE_SECTIONS: dict[str, FactGatherer] = {
     "compare": history_facts.compare_runs,
     "compose": file_facts.check_compose_file,
     "design": design_facts.describe_design,
-    "fault": manual_facts.describe_faults,
+    "fault": fault_facts.describe_faults,
     "file": file_facts.check_file,
-    "manual": search_pages,
+    "manual": manual_facts.search_manual,
     "method": history_facts.describe_method,
     "options": design_facts.describe_options,
     "peak": capacity_facts.compare_with_peak,

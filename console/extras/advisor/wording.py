@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from functools import cache
+from pathlib import Path
 
 from msgspec import Struct
 
+from console.boundary import caps, toml_text
 from console.model.text import clean_line
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 
 MAX_QUESTION_LENGTH = 2000  # characters
+WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"
 _WORD_PATTERN = re.compile(r"[\w-]+")
 _TICKET_PATTERN = re.compile(r"\bT\d+\b")
 # Words that occur in all kinds of questions and do not point to a topic.
@@ -70,6 +74,13 @@ def parse_question(text: str, view: View | None) -> Question:
         _find_faults(all_words),
         tuple(dict.fromkeys(_TICKET_PATTERN.findall(text))),
     )
+
+
+@cache
+def load_word_groups() -> dict[str, tuple[str, ...]]:
+    """Return the groups of words that mean the same, by their names."""
+    groups = toml_text.decode_toml(WORD_GROUPS_FILE.read_bytes(), caps.SETTINGS_FILE)
+    return {name: tuple(words.split()) for name, words in groups.items()}
 
 
 def _list_components(view: View) -> Iterable[str]:

@@ -39,7 +39,7 @@ async def test_the_parts_are_listed_where_no_file_can_be_saved(tmp_path):
 async def test_a_command_chooses_its_mode():
     assert "Decided:" in (await ask_command("/resolve_speed")).text
     assert (await ask_command("/optimize")).mode == "optimise"
-    assert "**pause**" in (await ask_command("/docs pause")).text
+    assert "docs/faults.md: pause" in (await ask_command("/docs pause")).sources
 
 
 async def test_a_misspelt_command_fails_and_a_path_is_a_question():

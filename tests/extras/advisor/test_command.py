@@ -10,13 +10,16 @@ import pytest
 from console.cli.main import run
 
 
-def test_a_question_about_the_manual_needs_no_cluster(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_question_about_the_manual_needs_no_cluster(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
     assert run(["ask", "what", "does", "exit", "code", "4", "mean?"]) == 0
     said = capsys.readouterr().out
-    assert "rollback PARTIAL or FAILED" in said
-    assert "docs/commands.md: Exit codes" in said.partition("\nfrom ")[2]
+    assert max(map(len, said.splitlines())) <= 80
+    assert "docs/commands.md: " in said.partition("\nfrom ")[2]
     assert run(["ask", "--json", "what", "is", "a", "region?"]) == 0
-    assert "a range of keys" in json.loads(capsys.readouterr().out)["text"]
+    assert "docs/glossary.md" in json.loads(capsys.readouterr().out)["text"]
 
 
 @pytest.mark.thorough

@@ -1,62 +1,46 @@
-"""Test that the rules say "I don't know" instead of giving a page that is near by chance."""
+"""Test which questions get the state, which the manual, and which both."""
 
 import pytest
 
-from console.extras.advisor.prompts import translate_question
-from console.extras.advisor.rule_answer import NO_ANSWER
-from console.extras.advisor.topic_choice import UNDECIDED_NOTICE, UNDECIDED_TOPIC, choose_topic
+from console.extras.advisor.advisor import is_cluster_needed
+from console.extras.advisor.fact import AdviceRequest
+from console.extras.advisor.prompts import DEFAULT_MODE, load_modes, translate_question
+from console.extras.advisor.rule_answer import gather_facts
 from console.extras.advisor.wording import parse_question
-from console.model.fault_catalogue import FAULTS
+from tests.ui import fakes
 
-from .grounds import ask_advisor
-
-CLOSE_QUESTION = "how do I copy text out of the window"
+from .grounds import ask_advisor, build_fact_sources
 
 
-async def test_two_close_topics_are_offered_as_questions_that_have_an_answer():
-    text = (await ask_advisor(None, CLOSE_QUESTION)).text
-    assert text.startswith(UNDECIDED_NOTICE)
-    offered = [line.removeprefix("- ") for line in text.splitlines() if line.startswith("- ")]
-    assert len(offered) == 2
-    for question in offered:
-        assert "I don't know" not in (await ask_advisor(None, question)).text
+async def list_origins(question: str) -> list[str]:
+    sources = (await ask_advisor(fakes.build_view(), question)).sources
+    return list(dict.fromkeys("manual" if ".md: " in source else "state" for source in sources))
 
 
-def test_a_model_gets_the_nearest_topic_all_the_same():
-    assert choose_topic(parse_question(CLOSE_QUESTION, None), may_guess=True).topic is not UNDECIDED_TOPIC
-
-
-def test_a_question_about_how_to_do_something_gets_no_report():
-    assert choose_topic(parse_question("is there a way to fill up a disk on purpose", None)).detail == "disk-full"
-
-
-@pytest.mark.parametrize("question", ["how old are you", "what time is it", "book a flight"])
-async def test_unrelated_question_gets_no_page_by_word_overlap(question):
-    assert (await ask_advisor(None, question)).text == NO_ANSWER
-
-
-@pytest.mark.thorough
-def test_no_command_is_undecided():
-    for line in ("/status", "/incidents", "/diagnose", "/invite", *(f"/docs {kind}" for kind in FAULTS)):
-        chosen = choose_topic(parse_question(translate_question("", line)[1], None))
-        assert chosen is None or chosen.topic is not UNDECIDED_TOPIC, line
+@pytest.mark.parametrize("line", ["is the cluster healthy?", "who leads pd?", "/status", "/diagnose"])
+async def test_a_clear_question_about_the_state_gets_no_manual(line: str) -> None:
+    assert await list_origins(translate_question("", line)[1]) == ["state"]
 
 
 @pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("how long does a fault last by default", "How long does a fault last?"),
-        ("what happens to a fault if my ssh connection drops", "What happens if the console crashes?"),
-        ("is any data lost", "Is my data safe, is any data lost?"),
-    ],
+    "question", ["is there a way to fill up a disk on purpose", "which fault for a slow network", "what is a store"]
 )
-def test_a_quoted_answer_names_its_question(text: str, expected: str) -> None:
-    assert choose_topic(parse_question(text, None)).understood_as == expected
+async def test_a_question_about_the_use_gets_no_report_and_needs_no_cluster(question: str) -> None:
+    assert await list_origins(question) == ["manual"]
+    assert not is_cluster_needed(question, "")
 
 
-def test_a_word_that_no_example_explains_is_looked_up_in_the_manual() -> None:
-    choice = choose_topic(parse_question("can I get JUnit output", None))
-    assert (choice.topic.name, choice.detail) == ("page", "junit")
+@pytest.mark.parametrize("question", ["stop the fault", "is any data lost"])
+async def test_in_doubt_the_manual_follows_the_state(question: str) -> None:
+    assert await list_origins(question) == ["state", "manual"]
+
+
+async def test_a_model_gets_more_of_the_same_sections() -> None:
+    request = AdviceRequest(parse_question("how do I write an experiment", None), build_fact_sources(None), None)
+    ((_, shown),) = await gather_facts(load_modes()[DEFAULT_MODE], request)
+    ((_, given),) = await gather_facts(load_modes()[DEFAULT_MODE], request, for_model=True)
+    assert [fact.source for fact in given] == [fact.source for fact in shown]
+    assert sum(len(fact.text) for fact in given) > sum(len(fact.text) for fact in shown)
 
 
 def test_the_words_of_a_kind_name_it_in_any_order() -> None:

@@ -11,7 +11,7 @@ from console.experiments import library
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.design_facts import load_change_kinds
 from console.extras.advisor.fact import FactSources
-from console.extras.advisor.manual_index import read_whole_sections
+from console.extras.advisor.manual_pages import read_whole_sections
 from console.extras.advisor.prompts import ModeError, find_flaws, load_modes, read_mode
 from console.extras.advisor.topics import SECTION_TOPICS
 from console.model.diagnosis import RULES_AUTHOR, DiagnosisStatus

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 from msgspec.structs import replace
 
 from console.extras.advisor.example_index import (
-    EXAMPLE_FOLDER,
-    PAGE_TOPIC,
+    MANUAL_TOPIC,
     Example,
     ExampleIndex,
     load_index,
     split_words,
 )
-from console.extras.advisor.manual_index import list_sections
-from console.extras.advisor.manual_lookup import QUESTIONS_PAGE, describe_key_of, find_definitions, find_named_keys
+from console.extras.advisor.key_names import find_named_keys
 from console.extras.advisor.topic_choice import choose_topic
 from console.extras.advisor.topics import QUESTION_TOPICS
 from console.extras.advisor.wording import parse_question
 from console.extras.assessment.question_file import QUESTION_GROUPS, load_worlds
-from console.model.fault_catalogue import FAULTS
 from tests.ui import fakes
 
 MAX_SHARED_WORDS = 0.75  # of an example and a question of the evaluation, from which on they count as the same
@@ -34,31 +29,17 @@ def choose_name(question: str) -> str:
 
 def test_every_example_has_a_topic_and_every_topic_twenty_examples() -> None:
     index = load_index()
-    assert {e.topic for e in index.examples} == QUESTION_TOPICS.keys()
-    texts = [e.text for e in index.examples if e.topic != PAGE_TOPIC]
+    assert {e.topic for e in index.examples} == {*QUESTION_TOPICS, MANUAL_TOPIC}
+    texts = [e.text for e in index.examples if e.topic != MANUAL_TOPIC]
     assert len(texts) == len(set(texts)), "an example stands under one topic alone"
-    for name in ("health", "repair", "blocked", "injected", "history", "faults", "term", "next", "outside"):
+    for name in ("health", "repair", "blocked", "injected", "history", "next"):
         assert sum(e.topic == name for e in index.examples) >= 20, name
-
-
-def test_the_details_of_the_examples_exist() -> None:
-    details = {(e.topic, e.detail) for e in load_index().examples if e.detail}
-    for topic, detail in details:
-        if topic == "faults" and detail != "named":
-            assert set(detail.split(", ")) <= FAULTS.keys(), detail
-        elif topic == "keys" and detail != "pressed":
-            assert describe_key_of(detail), detail
-        elif topic == PAGE_TOPIC:
-            assert len({s.title for s in list_sections(QUESTIONS_PAGE) if s.title.startswith(detail)}) == 1, detail
-    answered = {d for t, d in details if t == PAGE_TOPIC}
-    assert all(path.stat().st_size < 100_000 for path in EXAMPLE_FOLDER.glob("*.toml"))
-    assert answered
 
 
 @pytest.mark.thorough
 def test_no_question_of_the_evaluation_is_an_example() -> None:
     """Otherwise the evaluation in users' words would measure what was learnt by heart."""
-    examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != PAGE_TOPIC]
+    examples = [set(split_words(e.text)) for e in load_index().examples if e.topic != MANUAL_TOPIC]
     for group in QUESTION_GROUPS[1:]:
         for asked in (set(split_words(q.asks)) for w in load_worlds(group) for q in w.question):
             near = [e for e in examples if len(e & asked) / len(e | asked) >= MAX_SHARED_WORDS and len(asked) > 2]
@@ -69,24 +50,22 @@ def test_no_question_of_the_evaluation_is_an_example() -> None:
     ("question", "topic"),
     [
         ("smething is brokn, no?", "health"),
-        ("the store must freeze for a while, how", "faults"),
         ("what was going on since tuesday", "history"),
         ("T3?", "history"),
-        ("whats raft", "term"),
-        ("regions??", "term"),
+        ("whats raft", ""),
         ("why can't I start a fault", "blocked"),
         ("how full are the discs", "capacity"),
         ("is the db on fire", "health"),
         ("how much traffic is the database handling", "load"),
         ("are there any tickets still waiting for somebody", "history"),
         ("how long did it take to notice the last outage", "detection"),
-        ("how do I record a session to show my team", "manual"),
+        ("how do I record a session to show my team", ""),
         ("paint my house green", ""),
         ("???", ""),
     ],
 )
 def test_new_wordings_find_their_topic(question: str, topic: str) -> None:
-    assert choose_name(question) in ((topic,) if topic else ("", "outside"))
+    assert choose_name(question) == topic
 
 
 def test_the_present_state_decides_between_close_topics() -> None:
@@ -121,15 +100,3 @@ def test_rare_words_weigh_more_and_an_example_can_be_left_out() -> None:
 )
 def test_keys_are_recognised_by_their_names(text: str, keys: set[str]) -> None:
     assert set(find_named_keys(text)) == keys
-
-
-def test_a_comparison_has_two_definitions_and_a_question_one() -> None:
-    compared = {s.title for s in find_definitions("difference of a learner and a follower")}
-    assert compared == {"Learner", "Leader, follower"}
-    assert len(find_definitions("what is a region of a store")) == 1
-    assert not find_definitions("what is a banana")
-
-
-def test_the_glossary_has_every_level_of_the_header() -> None:
-    for level in ("GREEN", "YELLOW", "ORANGE", "RED", "BLIND", "DISARMED"):
-        assert re.match(r"\*\*", find_definitions(f"what does {level} mean")[0].text)

@@ -1,0 +1,106 @@
+"""Read the manual: its pages, their sections by heading, and the lines of each section."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+from msgspec import Struct
+
+PACKAGE_ROOT = Path(__file__).resolve().parents[2]
+MAX_LINE_LENGTH = 230  # characters; a longer paragraph is split between its sentences
+_FENCE = "```"
+_HEADING_OR_CODE = re.compile(r"^```.*?^```|^#{1,4} +([^\n]+?) *$", re.MULTILINE | re.DOTALL)
+_BLOCK_BOUNDARY = re.compile(r"\n\s*\n|\n(?= *(?:[-*]|\d+\.) )")
+_LIST_MARK = re.compile(r"^(?:[-*]|\d+\.) ")
+_SENTENCE_END = re.compile(r"(?<=[.?!]) (?=[A-Z`*])")
+_LINK_PATTERN = re.compile(r"!\[[^\]]*\]\([^)]*\)|\[([^\]]*)\]\([^)]*\)")  # an image leaves no text
+_CELL_BORDER = re.compile(r"(?<!\\)\|")
+_WORD_PATTERN = re.compile(r"\w")
+
+
+class ManualSection(Struct, frozen=True):
+    """The text under one heading."""
+
+    page: str  # `docs/faults.md`
+    page_title: str
+    heading: str
+    text: str
+
+    @property
+    def source(self) -> str:
+        """The page and the heading, as an answer names them."""
+        return f"{self.page}: {self.heading}"
+
+
+def find_manual_root() -> Path | None:
+    """Return the folder of the manual: beside the package in a checkout, inside it in an installed wheel."""
+    return next((r for r in (PACKAGE_ROOT / "docs", PACKAGE_ROOT.parent / "docs") if (r / "keys.md").is_file()), None)
+
+
+@cache
+def load_pages() -> dict[str, str]:
+    """Return the text of each page by its path, such as `docs/faults.md`; nothing if the manual is missing."""
+    root = find_manual_root()
+    if root is None:
+        return {}
+    paths = (root.parent / "README.md", *sorted(root.glob("*.md")), *sorted(root.glob("facts/*.md")))
+    return {p.relative_to(root.parent).as_posix(): p.read_text(encoding="utf-8") for p in paths if p.is_file()}
+
+
+def read_whole_sections(page: str) -> dict[str, str]:
+    """Return the text of each section of a page by its heading."""
+    return {section.heading: section.text for section in split_sections(page, load_pages().get(page, ""))}
+
+
+def split_sections(page: str, text: str) -> list[ManualSection]:
+    """Split a page by its headings. A comment in a block of code is no heading."""
+    marks = [mark for mark in _HEADING_OR_CODE.finditer(text) if mark[1]]
+    ends = [*(mark.start() for mark in marks[1:]), len(text)]
+    return [
+        ManualSection(page, marks[0][1], mark[1].replace("`", ""), text[mark.end() : end].strip())
+        for mark, end in zip(marks, ends, strict=False)
+    ]
+
+
+def split_lines(text: str) -> list[str]:
+    """Split a section into lines that can be read alone: short paragraphs, list items, table rows, lines of code."""
+    lines: list[str] = []
+    for number, part in enumerate(text.split(_FENCE)):
+        if number % 2:
+            lines += _split_code(part)
+            continue
+        for block in _BLOCK_BOUNDARY.split(_LINK_PATTERN.sub(r"\1", part).strip()):
+            lines += _split_table(block) if block.startswith("|") else _split_paragraph(block)
+    return [line for line in lines if _WORD_PATTERN.search(line)]
+
+
+def _split_code(block: str) -> Iterator[str]:
+    """Yield each line as inline code, with its comment behind it. A setting is preceded by its table."""
+    table = ""
+    for line in block.splitlines()[1:]:
+        code, _, comment = " ".join(line.split()).partition(" # ")
+        is_table = re.fullmatch(r"\[+[\w.-]+\]+", code) is not None
+        table = f"{code} " if is_table else table
+        if code and (comment or not is_table):
+            yield f"`{'' if is_table else table}{code.replace('`', '')}`{f': {comment}' if comment else ''}"
+
+
+def _split_table(block: str) -> Iterator[str]:
+    """Yield each row as its first cell and the others; from the third on with the name of the column."""
+    head, *rows = ([c.strip() for c in _CELL_BORDER.split(row.strip("| "))] for row in block.splitlines())
+    names = ["", *(f"{name}: " if name and head.count(name) == 1 else "" for name in head[2:])]
+    for first, *cells in rows[1:]:
+        yield f"{first}: {'; '.join(name + cell for name, cell in zip(names, cells, strict=False) if cell)}"
+
+
+def _split_paragraph(block: str) -> Iterator[str]:
+    line = ""
+    for sentence in _SENTENCE_END.split(_LIST_MARK.sub("", " ".join(block.split()))):
+        if line and len(line) + len(sentence) >= MAX_LINE_LENGTH:
+            yield line
+            line = ""
+        line = f"{line} {sentence}".strip()
+    yield line

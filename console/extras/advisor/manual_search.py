@@ -1,0 +1,232 @@
+"""Ranked full-text search of the manual, by SQLite's FTS5: bm25 over words that the Porter stemmer has reduced."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+import threading
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from difflib import get_close_matches
+from functools import cache
+from itertools import pairwise
+from math import log
+
+from msgspec import Struct
+
+from .key_names import KEYS_PAGE, find_named_keys
+from .manual_pages import ManualSection, load_pages, split_lines, split_sections
+from .wording import IDLE_WORDS, Question, load_word_groups
+
+MAX_SECTIONS = 3
+MAX_WORDS = 40  # of a question that are searched for
+CONTENTS_PAGE = "docs/index.md"
+FAULTS_PAGE = "docs/faults.md"
+GLOSSARY_PAGE = "docs/glossary.md"
+# The weights of the groups on the page of contents; a page of any other group has 1.
+GROUP_WEIGHTS = {"Evidence": 0.75, "Develop": 0.75}
+COLUMN_WEIGHTS = {"page": 1.5, "heading": 4.0, "term": 3.0, "text": 1.0}  # `term` is what a list item or row defines
+EXCERPT_WEIGHTS = {**COLUMN_WEIGHTS, "page": 0.0, "heading": 0.0}  # a line is shown for its own words
+LINE_WEIGHT = 1.5  # of a section's best line, beside the section as a whole
+HEADING_BONUS = 1.0  # for a heading of which the question has every word; less for a part
+PLAIN_WEIGHT = 0.4  # of a word that is common in any English question, however rare it is in the manual
+SYNONYM_WEIGHT = 0.9  # at most; less in a large group of words
+PHRASE_WEIGHT = 0.3  # of two words that stand together, beside each of them
+NAME_WEIGHT = 1.0  # of a fault, a key or a term of the glossary that the question names
+MAX_TERM_QUESTION_WORDS = 2  # a question with more words asks for more than the meaning of a term
+MIN_LINE_SHARE = 0.5  # of the best line's score, which another line needs to be shown
+MIN_SPELLED_LENGTH = 5  # characters; shorter words must be right
+MIN_SPELLING_SIMILARITY = 0.85
+_WORD_PATTERN = re.compile(r"[^\W_]+")
+_TERM_PATTERN = re.compile(r"(?:\*\*(.+?)\*\*|`([^`]+)`|(\w[\w -]{0,30})):")
+_PAGE_LINK = re.compile(r"\[([^\]]+)\]\(([\w/-]+\.md)\)([^\[\n]*)")
+_COMPONENT_PATTERN = re.compile(r"\b(tikv|pd)-?\d+\b")
+_FILLER_WORDS = IDLE_WORDS | {"between", "difference", "meaning", "define", "let", "tool", "exactly", "actually"}
+_PLAIN_WORDS = frozenset((
+    "make", "run", "put", "find", "see", "use", "give", "take", "work", "look", "know", "keep", "come", "try", "call",
+    "say", "ask", "new", "old", "own", "next", "good", "bad", "same", "other", "all", "each", "people", "someone",
+    "program", "system", "whether", "while", "after", "before", "without", "instead", "might", "must", "only", "two",
+))  # fmt: skip
+
+Term = Mapping[str, float]  # phrases that mean the same, each with its weight
+
+
+class FoundSection(Struct, frozen=True):
+    """A section that matches a question."""
+
+    section: ManualSection
+    lines: tuple[str, ...]
+    line_scores: tuple[float, ...]
+
+    def choose_lines(self, max_length: int, min_share: float = MIN_LINE_SHARE) -> list[str]:
+        """Return the best line and as many good ones as fit in so many characters, in the order of the page."""
+        if sum(map(len, self.lines)) <= max_length:
+            return list(self.lines)
+        chosen: list[int] = []
+        for number in sorted(range(len(self.lines)), key=lambda n: -self.line_scores[n]):
+            max_length -= len(self.lines[number])
+            if chosen and (max_length < 0 or self.line_scores[number] < min_share * self.line_scores[chosen[0]]):
+                break
+            chosen.append(number)
+        return [self.lines[number] for number in sorted(chosen)]
+
+
+class ManualIndex:
+    """An index in memory of the sections of some pages, and of each of their lines.
+
+    A section scores as a whole and by its best line, so that one row of a long table is found too.
+    """
+
+    def __init__(self, pages: Mapping[str, str]) -> None:
+        self._page_weights, descriptions = _read_contents(pages.get(CONTENTS_PAGE, ""))
+        sections = [s for page, text in pages.items() if page != CONTENTS_PAGE for s in split_sections(page, text)]
+        self._sections = [(s, lines) for s in sections if (lines := tuple(split_lines(s.text)))]
+        self._section_of_line = [number for number, (_, lines) in enumerate(self._sections) for _ in lines]
+        self._vocabulary: set[str] = {word for text in pages.values() for word in _WORD_PATTERN.findall(text.lower())}
+        self._lock = threading.Lock()
+        self._db = sqlite3.connect(":memory:", check_same_thread=False)
+        section_rows, line_rows = [], []
+        for section, lines in self._sections:
+            page = f"{section.page_title} {descriptions.get(section.page, '')}"
+            section_rows.append((page, section.heading, "", "\n".join(lines)))
+            line_rows += [(section.page_title, section.heading, _find_term(section, line), line) for line in lines]
+        for table, rows in (("sections", section_rows), ("lines", line_rows)):
+            self._db.execute(f"CREATE VIRTUAL TABLE {table} USING fts5({', '.join(COLUMN_WEIGHTS)}, tokenize=porter)")
+            self._db.executemany(f"INSERT INTO {table} VALUES (?, ?, ?, ?)", rows)  # noqa: S608 - the names are fixed
+
+    def search(self, question: Question, limit: int = MAX_SECTIONS) -> list[FoundSection]:
+        """Return the best sections, the best first; nothing only if no word of the question is in the manual."""
+        terms = self._list_terms(question)
+        section_scores = self._score_rows("sections", terms, COLUMN_WEIGHTS)
+        best_lines = defaultdict[int, float](float)
+        for line, score in self._score_rows("lines", terms, COLUMN_WEIGHTS).items():
+            number = self._section_of_line[line]
+            best_lines[number] = max(best_lines[number], score)
+        asked_words = {_normalize_term(phrase) for term in terms for phrase in term}
+        scores = {
+            number: (section_scores.get(number, 0.0) + LINE_WEIGHT * best_lines[number])
+            * self._page_weights.get(self._sections[number][0].page, 1.0)
+            * (1 + HEADING_BONUS * _measure_share(self._sections[number][0].heading, asked_words) ** 2)
+            for number in sorted({*section_scores, *best_lines})
+        }
+        line_scores = self._score_rows("lines", terms, EXCERPT_WEIGHTS)
+        found = []
+        for number in sorted(scores, key=lambda n: -scores[n])[:limit]:
+            section, lines = self._sections[number]
+            first = self._section_of_line.index(number)
+            found.append(FoundSection(section, lines, tuple(line_scores.get(first + n, 0) for n in range(len(lines)))))
+        return found
+
+    def weigh_word(self, word: str) -> float:
+        """Return the weight of a word: the more lines have it, the lower."""
+        return self._measure_rarity(len(self._match_phrase("lines", word)))
+
+    def _list_terms(self, question: Question) -> list[Term]:
+        """Return what to search for: the words with their synonyms, pairs of words, and named faults and keys."""
+        text = _COMPONENT_PATTERN.sub(r"\1", re.sub(r"['\u2019](?:s|t|m|re|ve|ll|d)\b", "", question.text.lower()))
+        words = [self._correct_spelling(word) for word in _WORD_PATTERN.findall(text)[:MAX_WORDS]]
+        telling = [word for word in dict.fromkeys(words) if word not in _FILLER_WORDS]
+        terms: list[Term] = [
+            {word: PLAIN_WEIGHT} if word in _PLAIN_WORDS else {**self._weigh_synonyms(word), word: 1.0}
+            for word in telling
+        ]
+        if not any(self._match_phrase("sections", word) for word in telling):
+            terms += [{word: 1.0} for word in dict.fromkeys(words) if word in _FILLER_WORDS]
+        terms += [{f"{a} {b}": PHRASE_WEIGHT} for a, b in dict.fromkeys(pairwise(words)) if {a, b} <= set(telling)]
+        names = [*question.faults, *find_named_keys(question.text)[:1]]
+        if len(telling) <= MAX_TERM_QUESTION_WORDS:
+            names += [_normalize_term(term) for term in (*telling, " ".join(telling)) if len(term) > 1]
+        return [*terms, *({_encode_name(name): NAME_WEIGHT} for name in dict.fromkeys(names))]
+
+    def _weigh_synonyms(self, word: str) -> dict[str, float]:
+        """Return the synonyms of a word with their weights. Each counts as no rarer than its whole group."""
+        weights: dict[str, float] = {}
+        forms = {word, *(word.removesuffix(ending) for ending in ("s", "d", "ed", "led", "ing", "ly"))}
+        for group in (group for group in load_word_groups().values() if forms.intersection(group)):
+            rows = {other: {row for row, _ in self._match_phrase("lines", other)} for other in group}
+            rarity = self._measure_rarity(len(set[int]().union(*rows.values())))
+            for other in (other for other in group if rows[other]):
+                weight = SYNONYM_WEIGHT * rarity / self._measure_rarity(len(rows[other]))
+                weights[other] = max(weights.get(other, 0.0), weight)
+        return weights
+
+    def _measure_rarity(self, line_count: int) -> float:
+        return log(1 + len(self._section_of_line) / (1 + line_count))
+
+    def _correct_spelling(self, word: str) -> str:
+        """Return the word if the manual has it; otherwise a word that is spelt alike, or with which it begins."""
+        is_known = (
+            word in self._vocabulary or word in _FILLER_WORDS or any(word in g for g in load_word_groups().values())
+        )
+        if is_known or len(word) < MIN_SPELLED_LENGTH or self._match_phrase("sections", word):
+            return word
+        candidates = [known for known in self._vocabulary if known[0] == word[0]]
+        beginnings = [word[:end] for end in range(len(word), MIN_SPELLED_LENGTH - 1, -1) if word[:end] in candidates]
+        alike: list[str] = get_close_matches(word, candidates, 1, MIN_SPELLING_SIMILARITY)
+        return [*alike, *beginnings, word][0]
+
+    def _score_rows(self, table: str, terms: Iterable[Term], columns: Mapping[str, float]) -> dict[int, float]:
+        """Return the sum of the terms' scores for each row. Of the phrases of one term, only the best counts."""
+        totals = defaultdict[int, float](float)
+        for term in terms:
+            best = defaultdict[int, float](float)
+            for phrase, weight in term.items():
+                for row, score in self._match_phrase(table, phrase, columns):
+                    best[row] = max(best[row], weight * score)
+            for row, score in best.items():
+                totals[row] += score
+        return totals
+
+    def _match_phrase(
+        self, table: str, phrase: str, columns: Mapping[str, float] = COLUMN_WEIGHTS
+    ) -> Sequence[tuple[int, float]]:
+        """Return the rows that have a phrase, counted from 0, with their bm25.
+
+        Only letters and digits reach FTS5, and in quotes, so a question is never read as its syntax.
+        """
+        weights = ", ".join(map(str, columns.values()))
+        sql = f"SELECT rowid - 1, -bm25({table}, {weights}) FROM {table} WHERE {table} MATCH ?"  # noqa: S608
+        with self._lock:
+            return self._db.execute(sql, (f'"{" ".join(_WORD_PATTERN.findall(phrase))}"',)).fetchall()
+
+
+@cache
+def load_manual_index() -> ManualIndex:
+    """Build the index of the shipped manual, on the first question."""
+    return ManualIndex(load_pages())
+
+
+def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
+    """Return the weight of each page by its group on the page of contents, and the words that describe it there."""
+    weights, descriptions = {}, {}
+    for group in split_sections(CONTENTS_PAGE, text):
+        for name, path, rest in _PAGE_LINK.findall(group.text):
+            weights[f"docs/{path}"] = GROUP_WEIGHTS.get(group.heading, 1.0)
+            descriptions[f"docs/{path}"] = name + rest
+    return weights, descriptions
+
+
+def _find_term(section: ManualSection, line: str) -> str:
+    """Return what a line defines. A fault, a key and a term of the glossary also get a word for their whole name."""
+    match = _TERM_PATTERN.match(line)
+    term = next(filter(None, match.groups())) if match else ""
+    if section.page == KEYS_PAGE:
+        return " ".join(_encode_name(key) for key in {term, *term.split("/")} if key)
+    if section.page == GLOSSARY_PAGE:
+        return " ".join([term, *(_encode_name(_normalize_term(name)) for name in term.split(", "))])
+    return term or (_encode_name(section.heading) if section.page == FAULTS_PAGE else "")
+
+
+def _measure_share(heading: str, asked_words: set[str]) -> float:
+    """Return the share of a heading's words that were asked for. One word alone counts half, as it may be chance."""
+    words = {_normalize_term(w) for w in _WORD_PATTERN.findall(heading.lower()) if w not in _FILLER_WORDS}
+    return len(words & asked_words) / max(2, len(words))
+
+
+def _normalize_term(term: str) -> str:
+    return " ".join(word.removesuffix("s") for word in _WORD_PATTERN.findall(term.lower()))
+
+
+def _encode_name(name: str) -> str:
+    """Return one word for a name, because FTS5 drops signs and cannot tell `k` from `K`."""
+    return f"name{name.encode(errors='replace').hex()}x"

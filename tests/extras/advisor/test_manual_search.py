@@ -1,0 +1,100 @@
+"""Test the search of the manual: its ranking on a made-up manual, and the pages of some real questions."""
+
+from __future__ import annotations
+
+import pytest
+
+from console.extras.advisor.manual_facts import wrap_sections
+from console.extras.advisor.manual_pages import split_lines, split_sections
+from console.extras.advisor.manual_search import ManualIndex
+from console.extras.advisor.wording import parse_question
+
+from .grounds import ask_advisor
+
+ROWS = "\n".join(f"| `valve{n}` | opens pipe {n} |" for n in range(60))
+PAGES = {
+    "docs/index.md": "# Manual\n## Use\n- [Garden](garden.md): horticulture.\n## Develop\n- [Design](design.md)",
+    "docs/design.md": "# Design\n## Compost\nTurn the heap weekly.",
+    "docs/garden.md": (
+        "# Garden\n## Compost\nTurn the heap weekly.\n## Pruning\nCut in March.\n\nBurn the twigs.\n"
+        "## Tools\nA saw helps with pruning.\n## Pond\nThe pump has a config.\n"
+        f"## Valves\n| name | effect |\n| --- | --- |\n{ROWS}\n| `drain` | empties the barrel |"
+    ),
+    "docs/keys.md": "# Keys\n## Lists\n- `k`: up\n## Screens\n- `K`: figures\n- `/`: filter",
+}
+INDEX = ManualIndex(PAGES)
+
+
+def find_sources(question: str) -> list[str]:
+    return [found.section.source for found in INDEX.search(parse_question(question, None))]
+
+
+@pytest.mark.parametrize(
+    ("question", "source"),
+    [
+        ("when do I prune", "docs/garden.md: Pruning"),
+        ("compost", "docs/garden.md: Compost"),
+        ("where are the preferences", "docs/garden.md: Pond"),
+        ("the barrrel", "docs/garden.md: Valves"),
+        ("what does K do?", "docs/keys.md: Screens"),
+        ("what does k do?", "docs/keys.md: Lists"),
+        ("what does / do?", "docs/keys.md: Screens"),
+    ],
+    ids=["stem and heading", "group", "synonym", "misspelt", "capital key", "small key", "sign"],
+)
+def test_the_best_section_comes_first(question: str, source: str) -> None:
+    assert find_sources(question)[0] == source
+
+
+def test_a_page_is_found_by_its_description_with_three_sections_at_most() -> None:
+    assert [source.partition(":")[0] for source in find_sources("horticulture")] == ["docs/garden.md"] * 3
+
+
+def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
+    (found,) = INDEX.search(parse_question("how do I empty the barrel", None))
+    assert found.choose_lines(200) == ["`drain`: empties the barrel"]
+
+
+@pytest.mark.parametrize(
+    "question", ['"twigs', "twigs NOT twigs", "NEAR(twigs", "heading:twigs*", "^twigs \x00 -\ud800"]
+)
+def test_a_question_is_never_search_syntax(question: str) -> None:
+    assert find_sources(question)[0] == "docs/garden.md: Pruning"
+
+
+def test_nothing_is_found_only_if_no_word_matches() -> None:
+    assert find_sources("zebra giraffe twigs okapi")
+    assert find_sources("with zebra")
+    assert not find_sources("zebra ???")
+    assert not ManualIndex({}).search(parse_question("twigs", None))
+
+
+def test_a_comment_in_code_is_no_heading_and_a_setting_names_its_table() -> None:
+    (section,) = split_sections("a.md", "# A\n```toml\n[pond]\ndepth = 2   # metres\n# fish = 3\n```")
+    assert split_lines(section.text) == ["`[pond] depth = 2`: metres", "`[pond] # fish = 3`"]
+
+
+def test_only_the_sections_are_wrapped() -> None:
+    state = "word " * 30
+    first, *rest = wrap_sections(f"{state}\n\n### a.md: A\n- {state}", 80).splitlines()
+    assert first == state
+    assert max(map(len, rest)) <= 80
+
+
+@pytest.mark.parametrize(
+    ("question", "page"),
+    [
+        ("how do I uninstall", "install"),
+        ("how do I write a tape", "screencasts"),
+        ("which fault for a slow network", "faults"),
+        ("what does exit code 4 mean?", "commands"),
+        ("what is a region?", "glossary"),
+        ("what happens when I press q?", "keys"),
+        ("how do I send alerts to PagerDuty?", "alerts"),
+        ("can I use Chaos Mesh", "kubernetes"),
+        ("can I get JUnit output", "experiments"),
+    ],
+)
+async def test_a_real_question_finds_its_page(question: str, page: str) -> None:
+    answer = await ask_advisor(None, question)
+    assert any(source.startswith(f"docs/{page}.md: ") for source in answer.sources), answer.sources
