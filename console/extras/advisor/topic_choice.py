@@ -80,7 +80,8 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
     if question.has_match(_ABOUT_CODE):
         return Choice(CODE_TOPIC, is_certain=False)
     is_about_use = question.has_match(_ABOUT_USE)
-    if is_about_use and not question.has_match(_ABOUT_PRESENT):
+    action_topics = _ACTION_TOPICS if question.has_match(_ABOUT_PRESENT) else _list_likely_topics(view)
+    if is_about_use and not action_topics:
         return None
     _, strange_share = load_index().find_strange_words(question.text)
     matches = _rank_matches(question.text, view)
@@ -90,7 +91,7 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
         best = None
     if ticket and not question.components and (best is None or _stays_with_ticket(best)):
         return Choice(QUESTION_TOPICS["history"], is_certain=best is not None and not is_about_use)
-    if best is None or (is_about_use and best.topic not in _ACTION_TOPICS):
+    if best is None or (is_about_use and best.topic not in action_topics):
         return None
     is_certain = (
         not is_about_use

@@ -9,7 +9,7 @@ from console.extras.advisor.rule_answer import gather_facts
 from console.extras.advisor.wording import parse_question
 from tests.ui import fakes
 
-from .grounds import ask_advisor, build_fact_sources
+from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources
 
 
 async def list_origins(question: str) -> list[str]:
@@ -33,6 +33,12 @@ async def test_a_question_about_the_use_gets_no_report_and_needs_no_cluster(ques
 @pytest.mark.parametrize("question", ["stop the fault", "is any data lost"])
 async def test_in_doubt_the_manual_follows_the_state(question: str) -> None:
     assert await list_origins(question) == ["state", "manual"]
+
+
+async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
+    answer = await ask_advisor(build_diagnosed_view(), "how do I undo the fault")
+    assert answer.sources[0].startswith("live state")
+    assert ".md: " in answer.sources[-1]
 
 
 async def test_a_model_gets_more_of_the_same_sections() -> None:
