@@ -11,13 +11,17 @@ from difflib import get_close_matches
 from functools import cache
 from itertools import pairwise
 from math import log
+from pathlib import Path
 
 from msgspec import Struct
+
+from console.boundary import caps, toml_text
 
 from .key_names import KEYS_PAGE, find_named_keys
 from .manual_pages import ManualSection, load_pages, split_lines, split_sections
 from .wording import IDLE_WORDS, Question, load_word_groups
 
+MANUAL_WORDS_FILE = Path(__file__).with_name("manual_words.toml")
 MAX_SECTIONS = 3
 MAX_WORDS = 40  # of a question that are searched for
 CONTENTS_PAGE = "docs/index.md"
@@ -148,16 +152,15 @@ class ManualIndex:
             for other in (other for other in group if rows[other]):
                 weight = SYNONYM_WEIGHT * rarity / self._measure_rarity(len(rows[other]))
                 weights[other] = max(weights.get(other, 0.0), weight)
-        return weights
+        return weights | {name: SYNONYM_WEIGHT for form in forms for name in _load_manual_words().get(form, ())}
 
     def _measure_rarity(self, line_count: int) -> float:
         return log(1 + len(self._section_of_line) / (1 + line_count))
 
     def _correct_spelling(self, word: str) -> str:
         """Return the word if the manual has it; otherwise a word that is spelt alike, or with which it begins."""
-        is_known = (
-            word in self._vocabulary or word in _FILLER_WORDS or any(word in g for g in load_word_groups().values())
-        )
+        known_words = (self._vocabulary, _FILLER_WORDS, _load_manual_words(), *load_word_groups().values())
+        is_known = any(word in words for words in known_words)
         if is_known or len(word) < MIN_SPELLED_LENGTH or self._match_phrase("sections", word):
             return word
         candidates = [known for known in self._vocabulary if known[0] == word[0]]
@@ -194,6 +197,16 @@ class ManualIndex:
 def load_manual_index() -> ManualIndex:
     """Build the index of the shipped manual, on the first question."""
     return ManualIndex(load_pages())
+
+
+@cache
+def _load_manual_words() -> dict[str, list[str]]:
+    """Return the manual's own words for each everyday word."""
+    names_by_word = defaultdict[str, list[str]](list)
+    for name, words in toml_text.decode_toml(MANUAL_WORDS_FILE.read_bytes(), caps.SETTINGS_FILE).items():
+        for word in words.split():
+            names_by_word[word].append(name)
+    return dict(names_by_word)
 
 
 def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
