@@ -46,13 +46,20 @@ def _format_key(key: Key) -> str:
 
 FAULTS_INTRODUCTION = """# Faults
 
+To break a server, press `f` on it and choose a fault, or name the kind and the target in a shell:
+
+```
+chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to try it on a simulated cluster
+chaos-console inject pause pd-leader --for 30s                   # PD's leader freezes, as if it hung
+```
+
 A fault lasts 300 s and works on every server, unless its entry says otherwise. `chaos-console faults` shows
 which kinds work on your engine and kernel, and why the others do not. [Commands](commands.md#targets) explains targets.
 
 The preview (`inject --dry-run`) warns if a parameter's value will have no effect, and offers a better value.
 The warning is an estimate, and needs the statistics of a Docker engine.
 """
-FAULTS_REQUIREMENTS = """## Requirements
+FAULTS_REQUIREMENTS = """## What faults need from the engine and the kernel
 
 - In Docker, most network, disk and stress faults run in a helper container in the target's network namespace.
   `chaos-console dev nettools` builds its image on the engine, from a base image that is pinned by digest.
@@ -75,12 +82,12 @@ def build_faults_page() -> str:
     elsewhere = {n: k for platform in PLATFORMS.values() for n, k in platform.kinds.items() if n not in ALL_KINDS}
     specs = [*sorted((k.spec for k in (ALL_KINDS | elsewhere).values()), key=_get_family_order), GAME_MASTER_SPEC]
     families = {family: [*group] for family, group in groupby(specs, key=lambda s: s.family)}
-    lines = [FAULTS_INTRODUCTION, FAULTS_REQUIREMENTS]
+    lines = [FAULTS_INTRODUCTION]
     for family, group in families.items():
         lines += [f"## {family}", ""]
         for spec in group:
             lines += list(_format_fault(spec))
-    return "\n".join(lines)
+    return "\n".join([*lines, FAULTS_REQUIREMENTS])
 
 
 def _get_family_order(spec: Fault) -> int:
@@ -98,7 +105,7 @@ def _format_fault(spec: Fault) -> Iterator[str]:
     yield ""
     for p in spec.params:
         unit = f" {p.unit}" if p.unit else ""
-        yield f"- `{p.name}={p.default:g}`{unit} ({p.low:g} to {p.high:g}): {p.help}"
+        yield f"- `{p.name}={p.default:g}`{unit} ({p.low:,.10g} to {p.high:,.10g}): {p.help}"
     yield from [""] * bool(spec.params)
 
 
@@ -127,6 +134,29 @@ The journal allows these events and no others. A revert may begin in any state, 
 """
 
 
+INJECTION_STATES_REVERTS = """## Reverts that need more
+
+In Docker a helper container holds most network, disk and stress faults: it ends the fault when its time is up, and a
+revert is carried out inside it. So the revert needs no new container, which an engine with a slow or full disk could
+not start. The console starts a new helper only if somebody has killed the old one; during `disk-slow` that can take
+minutes.
+
+PD's reaction can outlast a fault: if PD found a store slow, it keeps all leaders away from that store for 30 minutes or
+more. The revert waits up to 18 s for the store's slow score to fall, then removes `evict-slow-store-scheduler` and adds
+it again with the settings in the journal; leaders return once the score is below 80. If the score stays at 100, or the
+eviction is older than the fault, the result names the store, the time, and the commands to end it sooner (`remains` in
+`revert --json`).
+
+The revert of `scale-out` is PD's orderly removal, never a forced one. The new store runs until PD calls it a tombstone.
+If that takes more than 65 s, the result is PARTIAL and says how many replicas are left; an open console or the watchdog
+goes on until the store is gone. If the journal was lost, the console still finds such a store in Docker, and takes it
+out of PD in the same way. With `--local` you must then take the store out by hand: its folder is
+`chaos-console-store-ID`, beside the target's data. The revert knows the new store by its label
+`chaos-console-injection`, and leaves any other store at that address alone. Under PD's `strictly-match-label` the store
+gets no such label; then its address and the time of its start must both match.
+"""
+
+
 def build_injection_states_page() -> str:
     """The events of an injection, as the journal allows them."""
     lines = [INJECTION_STATES_INTRODUCTION]
@@ -136,7 +166,7 @@ def build_injection_states_page() -> str:
             before = f"`{event.before.value}` to " if event.before is not None else ""
             lines.append(f"- {before}`{event.after.value}`: {event.meaning}")
         lines.append("")
-    return "\n".join(lines)
+    return "\n".join([*lines, INJECTION_STATES_REVERTS])
 
 
 def build_commands_page() -> str:

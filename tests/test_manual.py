@@ -56,7 +56,8 @@ def test_every_option_in_the_manuals_commands_exists() -> None:
             if isinstance(command, click.Group):
                 command = command.get_command(click.Context(command), word) or command
         known = {name for param in command.params for name in (*param.opts, *param.secondary_opts)}
-        assert {word.partition("=")[0] for word in words if word.startswith("--")} <= known, words
+        own_words = words[: words.index("--")] if "--" in words else words  # the rest is another program's
+        assert {word.partition("=")[0] for word in own_words if word.startswith("--")} <= known, words
 
 
 @pytest.mark.thorough

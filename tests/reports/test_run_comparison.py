@@ -92,7 +92,7 @@ def test_upgrade_is_evaluated_by_differences_beyond_the_noise(
 
 
 def test_noise_alone_is_seldom_called_a_difference() -> None:
-    """docs/experiments.md gives this share."""
+    """docs/experiment-files.md gives this share."""
     random = Random(1)
     draws = [[[random.gauss(20, 3) for _ in range(3)] for _ in range(2)] for _ in range(10_000)]
     assert 0.005 < statistics.mean(is_beyond_noise(first, second, 0.0) for first, second in draws) < 0.02

@@ -37,7 +37,7 @@ NETWORK_FAULTS = (
         signature="status port fine and heartbeats fresh, while its leaders step down after 10-20 s",
         help="Raft messages to and from it are lost; PD and clients still reach it.",
         targets=STORE_OR_PD,
-        params=(Param("log_limit", 0, 0, 100_000, "entries", "as of long-absence; 0: as configured"),),
+        params=(Param("log_limit", 0, 0, 100_000, "entries", "shortens the other stores' Raft logs; 0: no change"),),
         failure_type="error",
         status=ComponentStatus("cut off", "from peers", Links.PEERS, LinkState.CUT),
     ),

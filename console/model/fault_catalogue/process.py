@@ -30,7 +30,7 @@ PROCESS_FAULTS = (
         targets=ANY_SERVER,
         params=(
             Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),
-            Param("down_time", 0, 0, 600, "s", "until PD repairs a store's replicas; 0: as configured"),
+            Param("down_time", 0, 0, 600, "s", "until PD repairs a store's replicas; 0: no change"),
         ),
         ends_process=True,
         status=build_down_status("stopped"),
