@@ -243,7 +243,7 @@ def _list_inject_arguments(before: Sequence[str], view: View) -> list[tuple[str,
         return []
     given_names = {w.partition("=")[0] for w in before[2:]}
     parameter_choices = [
-        (f"{p.name}={p.default:g}", f"{p.unit}  {p.low:g} to {p.high:g}  {p.help}") for p in fault.params
+        (f"{p.name}={p.default:g}", f"{p.unit}  {p.low:.10g} to {p.high:.10g}  {p.help}") for p in fault.params
     ]
     seconds = [("60", "seconds until the fault ends by itself"), ("300", "")] if len(before) == 2 else []
     return seconds + [r for r in parameter_choices if r[0].partition("=")[0] not in given_names]
