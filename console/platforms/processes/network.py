@@ -41,6 +41,8 @@ case $group in */{_GROUP_PREFIX}*) ;;
   *) group=$group/{_GROUP_PREFIX}$pid; mkdir -p "$group"; echo $pid >"$group/cgroup.procs";; esac
 printf '%s\\n' "$group" "${{group#$root}}"
 """
+_LIST_SOCKETS = """ss -tanp | grep -F ",pid=$pid,fd=" ||
+{ echo "ss shows no socket of process $pid; root in a container needs CAP_SYS_PTRACE to see them" >&2; exit 1; }"""
 _LEAVE_GROUPS = f"""{DISSOLVE_GROUP}if [ -d $unified ] && ! nft list tables | grep -q {TABLE_PREFIX}; then
 find $unified -type d -name '{_GROUP_PREFIX}*' -prune -print |
 while read -r made; do dissolve "$made" "${{made%/*}}"; done
@@ -268,9 +270,7 @@ async def _resolve(shell: Shell, addresses: Sequence[str]) -> set[Endpoint]:
 async def _read_sockets(shell: Shell, sender: Sender) -> Sockets:
     """Return the sockets of a process. It enters a group of its own first, so that each is listed or in that group."""
     identity_script = _ENTER_GROUP if sender["has_groups"] else "stat -c %u /proc/$pid; echo\n"
-    output = await shell.run(
-        f'pid={sender["pid"]:d}\n{identity_script}ss -tanp | grep -F ",pid=$pid,fd="', as_root=True
-    )
+    output = await shell.run(f"pid={sender['pid']:d}\n{identity_script}{_LIST_SOCKETS}", as_root=True)
     owner, _, rest = output.partition("\n")  # the folder of its group, or its user
     path, _, table = rest.partition("\n")  # of that group below its root
     if sender["has_groups"]:
