@@ -28,7 +28,7 @@ _CONTROL_BYTE = re.compile(rb"[\0-\x08\x0e-\x1a]")
 _RESULTS_START = re.compile(r"\s*\{(?:(?!:process\s).)*?:valid\?\s", re.DOTALL)
 _LOG_START = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\S*\s+(?:INFO|WARN)\s|(?:INFO|WARN)\s.*jepsen\.")
 # The names of the histories of Jepsen and of the console's own runs.
-_HISTORY_NAMES = ("history.edn", "history.edn.gz", "history*.jsonl", "history*.json", "history*.jsonl.gz")
+_HISTORY_NAMES = ("history.edn", "history.edn.gz", "history*.jsonl", "history*.json", "history*.jsonl.gz", "*.jsonl")
 MAX_NAMED_FILES = 5
 _CLOSING_BY_OPENING = {"[": "]", "(": ")"}
 
