@@ -50,7 +50,7 @@ To break a server, press `f` on it and choose a fault, or name the kind and the 
 
 ```
 chaos-console inject latency tikv1 delay=200 --for 30s --watch   # add --sim to try it on a simulated cluster
-chaos-console inject pause pd-leader --for 30s                   # PD's leader freezes, as if it hung
+chaos-console inject pause pd-leader --for 30s --watch           # PD's leader freezes, as if it hung
 ```
 
 A fault lasts 300 s and works on every server, unless its entry says otherwise. `chaos-console faults` shows
