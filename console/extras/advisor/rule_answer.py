@@ -55,7 +55,8 @@ async def _gather_for_question(request: AdviceRequest, *, for_model: bool) -> li
         lacks_state = request.cluster_view is None and choice.topic.reads_cluster and not is_known
         if facts and choice.is_certain and not lacks_state:
             return facts
-    return [*facts, *await asyncio.to_thread(search_manual, request, for_model=for_model)]
+    sections = await asyncio.to_thread(search_manual, request, for_model=for_model)
+    return [*facts, *sections] if choice is None or choice.is_likely else [*sections, *facts]
 
 
 async def _gather_for_choice(choice: Choice, request: AdviceRequest, *, for_model: bool) -> list[Fact]:

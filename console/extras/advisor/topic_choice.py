@@ -63,7 +63,8 @@ class Choice(Struct, frozen=True):
     topic: Topic
     detail: str = ""  # what of the topic the question asks for, a key in the files of examples
     understood_as: str = ""  # the known question that is answered, if examples have chosen the topic
-    is_certain: bool = True  # otherwise the manual's sections follow the topic's answer
+    is_certain: bool = True  # otherwise the manual's sections stand beside the topic's answer
+    is_likely: bool = True  # otherwise those sections come first
 
 
 def choose_topic(question: Question, view: View | None = None, ticket: str = "") -> Choice | None:
@@ -100,7 +101,9 @@ def choose_topic(question: Question, view: View | None = None, ticket: str = "")
         and best.score >= max(CERTAIN_SCORE, manual_score + MIN_LEAD)
         and not load_index().find_unexplained_words(question.text, best)
     )
-    return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain)
+    asks_for_state = question.has_match(_ASKS_FOR_STATE) and not is_about_use
+    is_likely = asks_for_state or bool(question.components) or best.topic in _list_likely_topics(view)
+    return Choice(QUESTION_TOPICS[best.topic], best.details[0], best.example, is_certain, is_likely)
 
 
 def _has_incident(view: View) -> bool:
