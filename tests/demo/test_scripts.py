@@ -27,6 +27,7 @@ EXPECTED_LINES = {
     "refused": "refused, as expected (QUORUM)",
     "rolling-restart": "rolling-restart on tikv0",
     "game-master": "hidden on hidden",
+    "app": "the cluster serves again, and the application has not for",
 }
 
 

@@ -30,9 +30,11 @@ async def test_a_question_about_the_use_gets_no_report_and_needs_no_cluster(ques
     assert not is_cluster_needed(question, "")
 
 
-@pytest.mark.parametrize("question", ["stop the fault", "is any data lost"])
-async def test_in_doubt_the_manual_follows_the_state(question: str) -> None:
-    assert await list_origins(question) == ["state", "manual"]
+@pytest.mark.parametrize(
+    ("question", "origins"), [("stop the fault", ["manual", "state"]), ("is any data lost", ["state", "manual"])]
+)
+async def test_in_doubt_the_likelier_of_state_and_manual_comes_first(question: str, origins: list[str]) -> None:
+    assert await list_origins(question) == origins
 
 
 async def test_during_a_fault_a_how_to_question_gets_the_state_first() -> None:
