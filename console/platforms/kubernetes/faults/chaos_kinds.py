@@ -169,13 +169,48 @@ class PodFailure(_PodFault):
     spec = FAULTS[FaultWord.KILL].with_mechanism(
         "Chaos Mesh pod-failure: another image takes its place",
         signs="the pod is not ready and counts restarts; its ports refuse; PD reports it after 10-20 s",
-        about="The kubelet ends the process by SIGTERM; the pod gets its own image back on revert.",
+        about="SIGKILL follows the kubelet's SIGTERM; the pod gets its own image back on revert.",
     )
 
     def build_spec(self, lab: KubeLab, target: InstanceFacts, spec: InjectionSpec) -> dict[str, Any]:
         if target.labels.get(OPERATOR_2_LABEL):
             raise PlatformError("TiDB Operator v2 puts the pod right within seconds; use restart, stop or partition")
         return {"action": "pod-failure"}
+
+    async def apply(self, lab: KubeLab, undo: ChaosUndo) -> None:
+        """The kubelet only sends SIGTERM, after which a store serves for seconds and hands over its leaders."""
+        await super().apply(lab, undo)
+        try:
+            await check_ended(lab, undo)
+        except NoEffectError:
+            await self._kill_process(lab, undo)
+
+    async def _kill_process(self, lab: KubeLab, undo: ChaosUndo) -> None:
+        """Send SIGKILL by a second object. That fails if the process has just ended, which is no error."""
+        failure = undo["object"]
+        name = _get_kill_name(undo)
+        spec = {
+            "mode": "all",
+            "selector": failure["spec"]["selector"],
+            "action": "container-kill",
+            "containerNames": [get_container_name(lab.pods.get_pod(undo["container"]))],
+        }
+        await chaos_objects.create(
+            lab.pods, {**failure, "metadata": {**failure["metadata"], "name": name}, "spec": spec}
+        )
+        await chaos_objects.wait_until_tried(lab.pods, self.object_kind, name)
+        await chaos_objects.recover(lab.pods, self.object_kind, name, one_shot=True)
+
+    async def revert(self, lab: KubeLab, undo: ChaosUndo) -> None:
+        """A kill that is left from an interrupted injection goes first, or it could hit the next process."""
+        try:
+            await chaos_objects.recover(lab.pods, self.object_kind, _get_kill_name(undo), one_shot=True)
+        finally:
+            await super().revert(lab, undo)
+
+
+def _get_kill_name(undo: ChaosUndo) -> str:
+    return f"{chaos_objects.get_name(undo['id'])}-kill"
 
 
 class ContainerKill(_PodFault):

@@ -50,6 +50,7 @@ _CAUSE_BY_WORDS = {
 MAX_CONFLICTS = 5
 FAILING_S = 4.0  # an injection that fails for so long is given up
 INJECT_TIMEOUT_S = 20.0
+TRY_TIMEOUT_S = 5.0
 RECOVER_TIMEOUT_S = 7.0
 POLL_S = 0.3
 
@@ -132,6 +133,11 @@ async def wait_until_injected(pods: KubePods, kind: str, name: str) -> None:
     if not is_injected(chaos):
         reason = _NO_TARGET if not _list_records(chaos) else "no reason was given"
         raise PlatformError(f"Chaos Mesh has not injected the fault within {INJECT_TIMEOUT_S:g} s: {reason}")
+
+
+async def wait_until_tried(pods: KubePods, kind: str, name: str) -> None:
+    """Wait until Chaos Mesh has injected an object or has failed to, or should have. Raises PlatformError."""
+    await _wait_for(pods, kind, name, TRY_TIMEOUT_S, lambda c: is_injected(c) or _is_failing(c))
 
 
 def is_injected(chaos: Mapping[str, Any]) -> bool:

@@ -223,6 +223,8 @@ class ChaosController:
         state = self._state
         calls = self._world.calls
         if spec["action"] == "container-kill":
+            if not target.alive:
+                raise ChaosRefusalError("no running task found")
             calls.kill(target)
         elif spec["action"] == "pod-kill":
             state.replace_pod(target, float(spec.get("gracePeriod") or 0))
