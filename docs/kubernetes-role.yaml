@@ -6,7 +6,7 @@ rules:
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, delete]}
 - {apiGroups: [""], resources: [pods/log], verbs: [get]}
 - {apiGroups: [""], resources: [pods/proxy], verbs: [get, create, delete]}  # PD and the stores; create, delete: faults of PD's settings
-# For the consistency check; and instead of pods/proxy where the cluster uses TLS between its components:
+# For the console's own load and reads, and the consistency check; with TLS between the components it replaces pods/proxy:
 # - {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}  # its label says whether faults are allowed
 - apiGroups: [chaos-mesh.org]

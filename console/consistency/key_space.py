@@ -167,15 +167,20 @@ class KeySpace:
         self._rows |= {row["id"]: row for row in rows}
         return sorted(row["id"] for row in rows if row["state"] == "Up" and row["component"] in running)
 
+    def _suggest_remedy(self, error: PlatformError) -> str:
+        if isinstance(error.__cause__, ssl.SSLError):
+            return "; see [tls] in the settings"
+        return "" if self._lab.forwards_ports else f"; publish its port {STORE_PORT}"
+
     async def _check_reach(self) -> None:
         """Raise PlatformError unless each store can be reached, and a raw read is answered."""
         for store in await self._list_serving():
             try:
                 await self._raw_client.connect(store)
             except PlatformError as error:
-                is_tls = isinstance(error.__cause__, ssl.SSLError)
-                remedy = "see [tls] in the settings" if is_tls else f"publish its port {STORE_PORT}"
-                raise PlatformError(f"a store cannot be reached from here: {error}; {remedy}") from error
+                raise PlatformError(
+                    f"a store cannot be reached from here: {error}{self._suggest_remedy(error)}"
+                ) from error
         deadline = read_loop_time() + REACH_TIMEOUT_S
         while (result := await self._raw_client.get(keys.format_range_start(0))).outcome is not OperationOutcome.DONE:
             if read_loop_time() > deadline:

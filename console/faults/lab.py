@@ -93,6 +93,7 @@ class Lab(ABC):
     platform: str  # the name of its module in `console/platforms`
     missing_permission: ClassVar[str] = MISSING_PERMISSION
     can_execute: ClassVar[bool] = False  # whether commands can be run in its instances
+    forwards_ports: ClassVar[bool] = False  # whether `open_port` reaches ports that are not published
     own_platform: Any = None  # the `Platform` of a lab that has no module in `console/platforms`
     cluster_id = ""  # to which the consent is given; empty where labels give it, or PD has not told it yet
     is_simulated = False

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
+from console.consistency.config import build_config
+from console.consistency.key_space import KeySpace
 from console.faults.kind import InjectionSpec
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.checks import (
@@ -24,6 +27,7 @@ from console.platforms.kubernetes.platform import KubePlatform
 from console.settings import Settings
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
+from console.storage import Database
 from tests.marks import parametrize_first_quick
 
 from .conftest import ADDRESS
@@ -60,6 +64,26 @@ async def test_faults_work_without_the_right_to_withdraw_them(lab: KubeLab, kube
     (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
     assert missing.ok is None
     assert "resources: [podiochaos], verbs: [patch]" in missing.remedy
+
+
+async def test_missing_right_to_forward_ports_is_noted(lab: KubeLab, kube: KubeServer) -> None:
+    kube.denied.update({"get pods/portforward", "create pods/portforward"})
+    (missing,) = [p for p in await check_all(lab) if p.name == "rights"]
+    assert missing.ok is None
+    assert "no load, consistency check" in missing.message
+    assert "resources: [pods/portforward], verbs: [get, create]" in missing.remedy
+
+
+async def test_own_clients_name_the_missing_right(lab: KubeLab, kube: KubeServer, tmp_path: Path) -> None:
+    kube.denied.update({"get pods/portforward", "create pods/portforward"})
+    path = tmp_path / "console.db"
+    db = await Database.open(path)
+    try:
+        key_space = KeySpace(build_config(lab, path, Settings(), "run", 3), lab, db)
+        with pytest.raises(PlatformError, match=r"pods/portforward is missing; `doctor --kube` prints the rule$"):
+            await key_space.claim()
+    finally:
+        await db.close()
 
 
 @pytest.mark.thorough

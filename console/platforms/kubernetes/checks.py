@@ -67,13 +67,19 @@ PROXY_PERMISSIONS = (
 TUNNEL_PERMISSIONS = tuple(
     Permission(v, "pods/portforward", "PD and the stores are not asked") for v in ("get", "create")
 )
+# Without TLS, faults work without these: only the console's own clients need a port-forward.
+CLIENT_PERMISSIONS = tuple(
+    Permission(p.verb, p.resource, "no load, consistency check or reads of the console's own")
+    for p in TUNNEL_PERMISSIONS
+)
+_OPTIONAL_PERMISSIONS = (*WITHDRAWAL_PERMISSIONS, *CLIENT_PERMISSIONS)
 
 
 async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     """Check permissions, consent and every kind of fault. Raises PlatformError if the API server does not answer."""
     version = read_mapping(await lab.pods.api.request("GET", "/version"))
     server_text = f"{version.get('gitVersion')} at {lab.pods.api.access.server}, context {lab.pods.api.access.context}"
-    ways = PROXY_PERMISSIONS if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
+    ways = (*PROXY_PERMISSIONS, *CLIENT_PERMISSIONS) if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
     missing = [r for r, is_allowed in zip(permissions, await _review(lab, permissions), strict=True) if not is_allowed]
     all_there = DoctorCheck("rights", True, f"all {len(permissions)} that the console uses")
@@ -122,7 +128,7 @@ def _describe_permissions(missing_permissions: Sequence[Permission]) -> list[Doc
     return [
         DoctorCheck(
             "rights",
-            None if resource in POD_RESOURCE_BY_KIND.values() else False,
+            None if Permission(verbs[0], resource, purpose, group) in _OPTIONAL_PERMISSIONS else False,
             f"{purpose}: the right to {', '.join(verbs)} {resource} is missing",
             f'{{apiGroups: ["{group}"], resources: [{resource}], verbs: [{", ".join(verbs)}]}}; all: {ROLE_FILE}',
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from functools import partial
+from http import HTTPStatus
 from typing import Any, ClassVar
 
 from console.faults.lab import Lab, ProcessControl, build_tls
@@ -20,11 +21,14 @@ from .namespace import KubePods
 from .pods import parse_pod, to_kube_label
 from .source import PodSource
 
+_NO_PORT_FORWARD = "the right to use pods/portforward is missing; `doctor --kube` prints the rule"
+
 
 class KubeLab(Lab):
     """One cluster in one namespace. A container of the lab is a pod; its id is the pod's uid."""
 
     platform = "kubernetes"
+    forwards_ports: ClassVar[bool] = True
     missing_permission: ClassVar[str] = (
         f"its namespace has no label {to_kube_label(ALLOW_LABEL)}=true, or the pod refuses"
     )
@@ -59,7 +63,12 @@ class KubeLab(Lab):
         await PodSource(self.pods, sink).run()
 
     async def open_port(self, container: InstanceFacts, port: int) -> tuple[str, int]:
-        return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
+        try:
+            return "127.0.0.1", await self.pods.bridge.forward(f"{self.pods.path}/{container.name}", port)
+        except PlatformError as error:
+            if error.status != HTTPStatus.FORBIDDEN:
+                raise
+            raise PlatformError(_NO_PORT_FORWARD, error.status) from error
 
     async def describe_instance(self, container: str) -> tuple[InstanceFacts, Mapping[str, Any]]:
         inspection = await self.pods.inspect(container)
