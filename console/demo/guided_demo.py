@@ -63,6 +63,7 @@ class GuidedDemo:
         self._check = ConsistencyChapters(session, self._stage, self._note_deviation)
         self._injected_chapters: list[int] = []  # chapters whose faults are still injected
         self._has_load = True
+        self._has_waited_for_clients = False  # they may never feel the fault, so a second chapter does not wait
         self._explanations: list[str] = []  # the diagnosed faults, in their order
         self._is_recovered = False  # the latest revert has led to a healthy cluster
         self.reverts: list[Revert] = []
@@ -260,6 +261,7 @@ class GuidedDemo:
             )
         )
         self._explanations.clear()
+        self._has_waited_for_clients = False
         # An audience that hears "random" expects a store: PD has three members, and losing one shows little.
         target = "random:store" if self._options.target == "random" else self._options.target or part.target
         result = await self._session.operations.inject(InjectionRequest(part.kind, target, part.params))
@@ -335,12 +337,13 @@ class GuidedDemo:
         is_partition = any(injection.kind == FaultWord.PARTITION for injection in view.active)
         if view.blind or (is_partition and not view.cluster.traits.shows_networks):
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.DOCKER))
-        if not self._has_load:
+        if not self._has_load or self._has_waited_for_clients:
             part = replace(part, lanes=tuple(n for n in part.lanes if n != Vantage.WORKLOAD))
         if await self._stage.wait_until(lambda: bool(self._list_detected_lanes()), deadline):
             self._stage.show_caption(self._build_detection_caption(part))
             if not await self._stage.wait_until(lambda: self._list_detected_lanes() >= set(part.lanes), deadline):
                 self._note_skipped_lanes(part)
+                self._has_waited_for_clients |= Vantage.WORKLOAD in part.lanes
             elif Vantage.PD in part.lanes:
                 await self._stage.wait_until(self._is_pd_decided, deadline)
             self._stage.show_caption(self._build_detection_caption(part))

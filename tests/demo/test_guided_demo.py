@@ -64,6 +64,10 @@ class DemoSession:
         return self
 
     @property
+    def application(self) -> Any:
+        return SimpleNamespace(settings=None, wait_until_ready=AsyncMock())
+
+    @property
     def consistency(self) -> Any:
         return SimpleNamespace(
             state=None, is_running=False, start=AsyncMock(side_effect=RefusedError("it has not consented"))
@@ -254,6 +258,12 @@ async def test_abandoned_wait_is_reported_and_is_no_failure() -> None:
     assert (code, demo.deviations) == (0, [])
     assert demo.skipped == ["the demo went on after 0 s, before PD's own figures showed the fault"]
     assert f"deviation: {demo.skipped[0]}" in [line for _, line in lines]
+
+
+async def test_clients_that_feel_nothing_are_waited_for_once() -> None:
+    stage = DemoSession(lanes=(("docker", 10.2), ("probe", 10.4), ("pd", 21.0), ("workload", None)))
+    code, _, demo = await play_demo(stage)
+    assert (code, len(demo.skipped)) == (0, 1)
 
 
 async def test_an_error_in_the_middle_leaves_nothing_behind() -> None:
