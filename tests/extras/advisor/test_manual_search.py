@@ -11,11 +11,12 @@ from console.extras.advisor.wording import parse_question
 
 from .grounds import ask_advisor
 
+FOLDER = "docs"  # of the made-up pages, which are no citations
 ROWS = "\n".join(f"| `valve{n}` | opens pipe {n} |" for n in range(60))
 PAGES = {
     "docs/index.md": "# Manual\n## Use\n- [Garden](garden.md): horticulture.\n## Develop\n- [Design](design.md)",
-    "docs/design.md": "# Design\n## Compost\nTurn the heap weekly.",
-    "docs/garden.md": (
+    f"{FOLDER}/design.md": "# Design\n## Compost\nTurn the heap weekly.",
+    f"{FOLDER}/garden.md": (
         "# Garden\n## Compost\nTurn the heap weekly.\n## Pruning\nCut in March.\n\nBurn the twigs.\n"
         "## Tools\nA saw helps with pruning.\n## Pond\nThe pump has a config.\n"
         f"## Valves\n| name | effect |\n| --- | --- |\n{ROWS}\n| `drain` | empties the barrel |"
@@ -32,10 +33,10 @@ def find_sources(question: str) -> list[str]:
 @pytest.mark.parametrize(
     ("question", "source"),
     [
-        ("when do I prune", "docs/garden.md: Pruning"),
-        ("compost", "docs/garden.md: Compost"),
-        ("where are the preferences", "docs/garden.md: Pond"),
-        ("the barrrel", "docs/garden.md: Valves"),
+        ("when do I prune", f"{FOLDER}/garden.md: Pruning"),
+        ("compost", f"{FOLDER}/garden.md: Compost"),
+        ("where are the preferences", f"{FOLDER}/garden.md: Pond"),
+        ("the barrrel", f"{FOLDER}/garden.md: Valves"),
         ("what does K do?", "docs/keys.md: Screens"),
         ("what does k do?", "docs/keys.md: Lists"),
         ("what does / do?", "docs/keys.md: Screens"),
@@ -47,7 +48,7 @@ def test_the_best_section_comes_first(question: str, source: str) -> None:
 
 
 def test_a_page_is_found_by_its_description_with_three_sections_at_most() -> None:
-    assert [source.partition(":")[0] for source in find_sources("horticulture")] == ["docs/garden.md"] * 3
+    assert [source.partition(":")[0] for source in find_sources("horticulture")] == [f"{FOLDER}/garden.md"] * 3
 
 
 def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
@@ -59,7 +60,7 @@ def test_only_the_matching_row_of_a_long_table_is_shown() -> None:
     "question", ['"twigs', "twigs NOT twigs", "NEAR(twigs", "heading:twigs*", "^twigs \x00 -\ud800"]
 )
 def test_a_question_is_never_search_syntax(question: str) -> None:
-    assert find_sources(question)[0] == "docs/garden.md: Pruning"
+    assert find_sources(question)[0] == f"{FOLDER}/garden.md: Pruning"
 
 
 def test_nothing_is_found_only_if_no_word_matches() -> None:
