@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import json
 import re
 from collections.abc import Callable, Iterator
@@ -20,18 +21,22 @@ from hypothesis import strategies as st
 
 from console.application.output import ProgramOutput
 from console.boundary import caps, json_text
+from console.boundary.log_stream import LogStream
 from console.boundary.signed_request import ForbiddenError
+from console.boundary.toml_text import decode_toml
 from console.consistency.history import History
 from console.consistency.history_text import HistoryError
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.message import DiagnosisError, Message
 from console.experiments import campaign_file, library, parser, validation
 from console.experiments.parser import describe_content
+from console.extras.advisor.checks.log_text import summarize_log
 from console.extras.converters.importer import convert_documents
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
+from console.model.scratch import ScratchSpecError, convert_config
 from console.model.text import clean_line, strip_unprintable
 from console.observe.pd import (
     LOCAL_POLLS,
@@ -57,6 +62,7 @@ from console.sim.wire.docker.stats import build_stats
 from console.sim.wire.docker.views import build_inspection
 from console.sim.wire.tikv.metrics import render_tikv_metrics
 from console.tikv import region_responses
+from console.tikv.crash_log import find_closing_words, find_logged_end
 from console.tikv.pd_client import decode_answer
 from console.tikv.pd_responses import ResponseError
 from tests.conftest import RECORDS
@@ -189,6 +195,46 @@ def read_program_output(text: str) -> None:
     output.add_bytes(raw[: len(raw) // 2])
     output.add_bytes(raw[len(raw) // 2 :])
     assert all(line == strip_unprintable(line, "") for line in (*output.take_panics(), *output.list_last_lines()))
+
+
+def read_crash_logs() -> list[str]:
+    """Return the ends of real servers' logs, and a panic of Go."""
+    logs = [path.read_text()[-3000:] for path in sorted((RECORDS / "crashes").glob("*.log"))]
+    return [*logs, PROGRAM_OUTPUT + "goroutine 1 [running]:\nmain.main()\n\t/src/main.go:7 +0x1d\n"]
+
+
+def read_server_log(text: str) -> None:
+    """Read a server's log, for its crash and for the advisor."""
+    blocks = []
+    with contextlib.suppress(ValueError):  # it is no text
+        blocks = list(LogStream(io.BytesIO(text.encode(errors="surrogatepass"))).read_blocks())
+    text = b"".join(blocks).decode(errors="replace")
+    find_logged_end(text.split("\n"))
+    find_closing_words(text.split("\n"))
+    summarize_log(text)
+
+
+SERVER_CONFIG = """log.level = "warn"
+[raftstore]
+raft-base-tick-interval = "1s"
+capacity = 10
+[storage]
+data-dir = "/data"
+[server]
+labels = { zone = "a" }
+[rocksdb.defaultcf]
+compression-per-level = ["no", "lz4"]
+"""
+
+
+def convert_server_config(text: str) -> None:
+    """Read a tikv.toml for a scratch lab."""
+    try:
+        tables = decode_toml(text.encode(errors="surrogatepass"), caps.SETTINGS_FILE)
+    except ValueError:
+        return
+    with contextlib.suppress(ScratchSpecError):
+        convert_config(tables, "tikv")
 
 
 def evaluate_record_text(text: str) -> None:
@@ -331,6 +377,8 @@ TARGETS: dict[str, Target] = {
     ),
     "client": Target(lambda: change_text(CLIENT_LINES), read_client_lines),
     "application": Target(lambda: change_text([PROGRAM_OUTPUT]), read_program_output),
+    "server log": Target(lambda: change_text(read_crash_logs()), read_server_log),
+    "server config": Target(lambda: change_text([SERVER_CONFIG]), convert_server_config),
     "record": Target(_record_text, evaluate_record_text),
     "experiment": Target(lambda: _change_files(library.list_files()), check_experiment_text),
     "other tools": Target(lambda: change_structure(FILES_OF_OTHER_TOOLS), convert_other_tools_file),
