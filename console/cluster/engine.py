@@ -55,6 +55,11 @@ def _read_role(row: Mapping[str, Any], service: str) -> Role:
     return Role(role) if role in list(Role) else guess_role(service)
 
 
+def _read_limits(limits: Mapping[str, Any]) -> dict[str, int]:
+    """Return the limits that are numbers; any other counts as not set."""
+    return {name: value for name, value in limits.items() if read_finite(value) is not None}
+
+
 def fold_instances(cluster: Cluster, obs: Observation) -> Cluster:
     """Fold `containers`: a list of `{name, state, networks}` and, if known, id, image, labels, limits, exit code."""
     if not isinstance(obs.data, list):
@@ -97,7 +102,7 @@ def _update_instance(old_instance: Instance | None, row: Mapping[str, Any], serv
         oom=bool(row.get("oom", base.oom)),
         unhealthy=bool(row.get("unhealthy")),
         networks=tuple(str(n) for n in networks) if isinstance(networks, list) else base.networks,
-        limits=dict(limits) if isinstance(limits, Mapping) else base.limits,
+        limits=_read_limits(limits) if isinstance(limits, Mapping) else base.limits,
         labels=dict(labels) if isinstance(labels, Mapping) else base.labels,
         addresses=tuple(str(a) for a in addresses) if isinstance(addresses, list) else base.addresses,
         recreated_at=t if was_recreated else base.recreated_at,
