@@ -136,13 +136,14 @@ def evaluate_trial(fault: ApplicationFault, cluster: Cluster, injected: Period, 
     verdict, reason = (Survival.NOT_JUDGED, doubt) if doubt else _judge(fault, cluster, application, injected, lag_s)
     stalls = clip_periods(list_stalls(application), watched)
     panics = dict.fromkeys(panic.text for panic in application.panics if panic.t > zero)
+    application_back_s = outage.ended - zero if outage else 0.0
     return FaultTrial(
         fault=fault.name,
         verdict=verdict,
         reason=reason,
         reverted_s=round(injected.seconds, 1),
         cluster_back_s=round(max(0.0, cluster_back - zero), 1) if cluster_back < cluster.t else None,
-        application_back_s=round(outage.ended - zero if outage else 0.0, 1) if is_serving(application) else None,
+        application_back_s=round(application_back_s, 1) if is_serving(application) else None,
         lag_s=None if doubt else round(lag_s, 1),
         stalls=tuple(Period(round(stall.began - zero, 1), round(stall.ended - zero, 1)) for stall in stalls),
         error=application.error if application.failures[-1:] > (zero,) else "",

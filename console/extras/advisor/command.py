@@ -50,7 +50,8 @@ from .topic_choice import describe_unknown_command
 
 LOAD_TIMEOUT_S = 4.0  # a rate needs two lines of the client
 SCRAPES_TIMEOUT_S = 12.0  # a percentile needs two scrapes of the stores, which are 5 s apart
-MIN_COLUMNS, MAX_COLUMNS = 40, 100
+MIN_COLUMNS = 40
+MAX_COLUMNS = 100
 _SHELL_COMMANDS = {"/stats": "kpi", "/search": "search", "/ack": "tickets ack", "/revert": "revert"}
 
 

@@ -20,11 +20,10 @@ def search_manual(request: AdviceRequest, *, for_model: bool = False) -> list[Fa
     """Return the three best sections with their matching lines. The section of a fault proposes to inject it."""
     facts = []
     for rank, found in enumerate(load_manual_index().search(request.question)):
-        lines = (
-            found.choose_lines(MODEL_EXCERPT_LENGTH, min_share=0)
-            if for_model
-            else found.choose_lines(EXCERPT_LENGTH if rank else FIRST_EXCERPT_LENGTH)
-        )
+        if for_model:
+            lines = found.choose_lines(MODEL_EXCERPT_LENGTH, min_share=0)
+        else:
+            lines = found.choose_lines(EXCERPT_LENGTH if rank else FIRST_EXCERPT_LENGTH)
         facts.append(_build_fact(found, lines, request))
     return facts
 

@@ -89,7 +89,8 @@ class ManualIndex:
         self._vocabulary: set[str] = {word for text in pages.values() for word in _WORD_PATTERN.findall(text.lower())}
         self._lock = threading.Lock()
         self._db = sqlite3.connect(":memory:", check_same_thread=False)
-        section_rows, line_rows = [], []
+        section_rows = []
+        line_rows = []
         for section, lines in self._sections:
             page = f"{section.page_title} {descriptions.get(section.page, '')}"
             section_rows.append((page, section.heading, "", "\n".join(lines)))
@@ -211,7 +212,8 @@ def _load_manual_words() -> dict[str, list[str]]:
 
 def _read_contents(text: str) -> tuple[dict[str, float], dict[str, str]]:
     """Return the weight of each page by its group on the page of contents, and the words that describe it there."""
-    weights, descriptions = {}, {}
+    weights = {}
+    descriptions = {}
     for group in split_sections(CONTENTS_PAGE, text):
         for name, path, rest in _PAGE_LINK.findall(group.text):
             weights[f"docs/{path}"] = GROUP_WEIGHTS.get(group.heading, 1.0)
