@@ -15,6 +15,7 @@ from console.model.platform import PlatformError
 from console.model.reads import PAUSE_KIND, READER
 from console.model.text import clean_line
 from console.observe.plan import Sources
+from console.observe.probe import parse_address
 from console.observe.supervised_source import Emit, run_meanwhile, supervise
 from console.tikv.address import STORE_PORT, split_address
 
@@ -24,8 +25,6 @@ if TYPE_CHECKING:
     from console.tikv.grpc_channel import Endpoint
 
 PERMISSION_PERIOD_S = 2.0
-HTTP_PORT = 80
-HTTPS_PORT = 443
 TURNED_OFF = "they are turned off; `:reads on` starts them"
 LAB_RENEWED = "the scratch lab is being made anew"
 NOT_ALLOWED = "faults are not allowed here, and a read wakes a hibernating region; `:reads on` starts them"
@@ -115,11 +114,11 @@ class ReadingSupervisor:
         instance = directory.instances.get(member)
         if (actor := self._resources.actor) is not None and instance is not None:
             return await open_member_endpoint(actor.lab, member)
-        url = urlsplit(directory.pd_urls.get(member, ""))
-        if not url.hostname:
+        url = directory.pd_urls.get(member, "")
+        if not urlsplit(url).hostname:
             raise PlatformError(f"the address of {member} is not known")
-        port = url.port or (HTTPS_PORT if url.scheme == "https" else HTTP_PORT)
-        return Endpoint(member, url.hostname, port, () if instance is None else instance.addresses)
+        host, port = parse_address(url)
+        return Endpoint(member, host, port, () if instance is None else instance.addresses)
 
     async def _find_store_endpoint(self, store_id: int) -> Endpoint:
         """Return where a store is reached: through its platform, or without one at the address that it advertises."""

@@ -58,11 +58,11 @@ class _Shop:
         self._send_write(stores[0], take_outcome)
 
     def _list_stores(self) -> list[int]:
-        region = next(region for region in self._world.raft.regions.values() if region.holds(ORDER_KEY))
+        region = self._world.raft.find_region(ORDER_KEY)
         return sorted(region.peers, key=lambda store: store != self._store)
 
     def _send_write(self, store: int, on_end: OutcomeHandler) -> None:
-        region = next(region for region in self._world.raft.regions.values() if region.holds(ORDER_KEY))
+        region = self._world.raft.find_region(ORDER_KEY)
         request = RawRequest(region.id, region.version, store, ORDER_KEY, changes={ORDER_KEY: b"one book"})
         self._client.send_raw(self._world.stores[store], request, CALL_TIMEOUT_S, on_end)
 

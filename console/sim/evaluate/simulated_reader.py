@@ -69,7 +69,7 @@ class SimReader:
 
     def _find_region(self, key: bytes) -> Region:
         if not self._regions[key].holds(key):  # it was split
-            self._regions[key] = next(region for region in self._world.raft.regions.values() if region.holds(key))
+            self._regions[key] = self._world.raft.find_region(key)
         return self._regions[key]
 
     def _list_voters(self, key: bytes) -> list[int]:

@@ -87,7 +87,7 @@ class PdCluster:
         created_regions = []
         with self.kernel.change():
             for key in sorted(keys):
-                region = next(region for region in self.raft.regions.values() if region.holds(key))
+                region = self.raft.find_region(key)
                 if region.start != key and region.healthy:
                     left_region = self.raft.split_region(region, key)
                     self.stores.add_region(left_region)

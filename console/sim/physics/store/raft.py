@@ -49,6 +49,10 @@ class Raft:
 
     # -- links -------------------------------------------------------------------------------------------------------
 
+    def find_region(self, key: bytes) -> Region:
+        """Return the region that holds a key, which one must."""
+        return next(region for region in self.regions.values() if region.holds(key))
+
     def is_up(self, store: int) -> bool:
         """Return whether the store's process runs, is part of the cluster, and gets CPU time."""
         node = self.stores.get(store)
