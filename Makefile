@@ -10,9 +10,18 @@ unexport PYTHONDONTWRITEBYTECODE
 help:
 	@echo "make run | test | check | cov | crash | soak | bench | bystander | fuzz | eval-quick | library | library-live | screenshots | demo | nettools"
 
-.venv/run.stamp: requirements.lock requirements-build.lock pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "python 3.11 or newer is needed; PYTHON=... names another" >&2; exit 2; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
+CHECK_VERSION := -c 'import sys; sys.exit(sys.version_info < (3, 11))'
+# pip writes INSTALLER after a package's files, but treats a partly unpacked package as installed.
+CHECK_PACKAGES := (for package in .venv/lib/*/site-packages/*.dist-info; do test -f "$$package/INSTALLER" || exit 1; done)
+# The stamp survives a Python upgrade, a moved clone and an interrupted update, which all break the environment.
+REINSTALL := $(shell { $(BIN)/python -I -c 'import console' && $(CHECK_PACKAGES); } >/dev/null 2>&1 || echo FORCE)
+
+.venv/run.stamp: requirements.lock requirements-build.lock pyproject.toml $(REINSTALL)
+	@$(PYTHON) $(CHECK_VERSION) || { echo "Python 3.11 or newer is required; select one with PYTHON=..." >&2; exit 2; }
+	@rm -f $@
+	@{ $(BIN)/python $(CHECK_VERSION) && $(INSTALL) --help && $(CHECK_PACKAGES); } >/dev/null 2>&1 \
+		|| { echo "Creating .venv" >&2; $(PYTHON) -m venv --clear .venv; } \
+		|| { rm -rf .venv; echo "Failed to create .venv. On Debian or Ubuntu, install python3-venv and try again." >&2; exit 2; }
 	$(INSTALL) --require-hashes -r requirements.lock -r requirements-build.lock
 	$(INSTALL) --no-build-isolation --editable .
 	@$(BIN)/python -m compileall -q console
@@ -89,4 +98,4 @@ lock:
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements.lock --group dev -o requirements-dev.lock pyproject.toml
 	uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header -c requirements-dev.lock --group build -o requirements-build.lock
 
-.PHONY: help run demo test check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock
+.PHONY: FORCE help run demo test check cov crash soak bench bystander fuzz eval-quick library library-live screenshots nettools lock

@@ -1,0 +1,61 @@
+"""Test that make repairs a broken .venv, with the real venv and pip on a project that needs no download."""
+
+import os
+import shutil
+import subprocess
+import sys
+import zipfile
+
+import pytest
+
+from .source_copy import ROOT
+
+pytestmark = pytest.mark.thorough
+WHEEL = "console-1-py3-none-any.whl"
+BACKEND = f"""import shutil
+def build_editable(directory, *_):
+    shutil.copy("{WHEEL}", directory)
+    return "{WHEEL}"
+"""
+
+
+@pytest.fixture
+def project(tmp_path):
+    shutil.copy(ROOT / "Makefile", tmp_path)
+    (tmp_path / "requirements.lock").touch()
+    (tmp_path / "requirements-build.lock").touch()
+    (tmp_path / "backend.py").write_text(BACKEND)
+    (tmp_path / "pyproject.toml").write_text('[build-system]\nrequires=[]\nbuild-backend="backend"\nbackend-path=["."]')
+    with zipfile.ZipFile(tmp_path / WHEEL, "w") as wheel:
+        wheel.writestr("console.py", "print('started')")
+        wheel.writestr("console-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: console\nVersion: 1\n")
+        wheel.writestr("console-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr("console-1.dist-info/RECORD", "")
+    return tmp_path
+
+
+def run_make(project):
+    command = ["make", "run", f"PYTHON={sys.executable}"]
+    environment = {"PATH": os.environ["PATH"], "PIP_NO_INDEX": "1"}
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=True).stdout
+
+
+def test_broken_environment_is_repaired_and_a_working_one_is_kept(project):
+    venv = project / ".venv"
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
+    assert run_make(project).endswith("started\n")
+    assert run_make(project) == "started\n"
+
+    (venv / "run.stamp").unlink()
+    (venv / "kept").touch()
+    assert run_make(project).endswith("started\n")
+    assert (venv / "kept").exists()
+
+    partial_package = next(venv.glob("lib/*/site-packages")) / "partial-1.dist-info"
+    partial_package.mkdir()
+    assert run_make(project).endswith("started\n")
+    assert not partial_package.exists()
+
+    (venv / "bin/python").unlink()
+    (venv / "bin/python").symlink_to("removed-python")
+    assert run_make(project).endswith("started\n")
