@@ -17,22 +17,41 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       # It installs the Kubernetes API server and the newest Python.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # As root, because the tests of faults need control groups, nftables and mounts.
       - run: sudo env "PATH=$PATH" GITHUB_ACTIONS=true .ci/run
+
+  # A new user's first run: no root, and PingCAP's unmodified images.
+  official-images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: make run ARGS=up
+      - name: Kill a store and wait for the verified revert
+        run: .venv/bin/chaos-console inject kill tikv1 20s --live --watch
+      - name: Show container states and logs
+        if: failure()
+        run: |
+          docker ps --all
+          docker ps --all --format '{{.Names}}' | xargs --verbose --no-run-if-empty --max-args=1 docker logs --tail 100
+      - if: always()
+        run: .venv/bin/chaos-console down
 
   macos:
     runs-on: macos-15
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
       - run: make .venv/dev.stamp
