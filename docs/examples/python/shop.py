@@ -1,5 +1,6 @@
 # A shop on TiKV's Python client, with the library's defaults. GET /order is one transaction.
-# Run: pip install -r requirements.txt && PD_ENDPOINTS=127.0.0.1:2379 PORT=8080 python shop.py
+# Requires Python 3.11; requirements.txt has the install commands.
+# Run: PD_ENDPOINTS=127.0.0.1:2379 PORT=8080 .venv/bin/python shop.py
 import asyncio
 import os
 import sys
