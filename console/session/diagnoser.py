@@ -53,7 +53,7 @@ class ModelTools:
     async def run_tool(self, name: str, arguments: Mapping[str, Any]) -> str:
         """Return the answer to one look; bad input and a failed request are answers too."""
         if name == "pd_query":
-            path = arguments.get("path")
+            path = str(arguments.get("path")).lower()
             if path not in PD_PATHS:
                 return f"no such path; there are {', '.join(PD_PATHS)}"
             return await self._request_pd(str(path))

@@ -2,14 +2,39 @@
 
 from __future__ import annotations
 
+import json
 from types import SimpleNamespace
 
 import pytest
 
-from console.diagnose.llm.answer import DiagnosisError, check_complete
+from console.diagnose.llm.answer import DiagnosisError, check_complete, parse_answer
+from console.diagnose.llm.prompt import build_answer_schema
+from console.sim.wire.anthropic.server import fill_schema
+
+from .test_model_client import build_kill_bundle
 
 
 @pytest.mark.parametrize("reason", ["max_tokens", "model_context_window_exceeded"])
 def test_an_answer_at_a_limit_names_the_limit(reason: str) -> None:
     with pytest.raises(DiagnosisError, match="hit the limit"):
         check_complete(SimpleNamespace(stop_reason=reason))
+
+
+@pytest.mark.parametrize("reason", ["schema_enforcement_failed", "pause_turn", "tool_use"])
+def test_unexpected_stop_reason_is_named(reason: str) -> None:
+    with pytest.raises(DiagnosisError, match=reason):
+        check_complete(SimpleNamespace(stop_reason=reason))
+
+
+def test_enum_case_is_ignored() -> None:
+    bundle = build_kill_bundle()
+    raw = fill_schema(build_answer_schema(), bundle.text) | {"fault": "Kill", "severity": "CRITICAL"}
+    raw["hypotheses"] = [raw["hypotheses"][0] | {"fault": "Pause"}]
+    answer = parse_answer(json.dumps(raw), bundle)
+    diagnosis = answer.diagnosis
+    assert (diagnosis.fault, diagnosis.severity, diagnosis.hypotheses[0].fault) == ("kill", "critical", "pause")
+    assert "catalogue" not in answer.note
+
+
+def test_hypotheses_do_not_end_in_free_text() -> None:
+    assert list(build_answer_schema()["properties"]["hypotheses"]["items"]["properties"])[-1] == "probability"

@@ -119,7 +119,7 @@ async def test_thinking_shows_before_the_first_word(endpoint: ScriptedEndpoint) 
         ("cut", "the answer ended early", True),
         ("reset", "the connection was lost during the answer", True),
         ("401", "ANTHROPIC_API_KEY", False),
-        ("429", "rate limited", False),
+        ("429", "rate limited (429): This request would exceed", False),
         ("500", "api_error, status 500", False),
         ("529", "overloaded_error, status 529", False),
         ("text", "does not match the schema", True),
@@ -136,13 +136,13 @@ async def test_each_failure_has_its_own_line_and_keeps_the_partial_text(
 
 
 @pytest.mark.parametrize(
-    ("scenario", "said"), [("stall", "no data for"), ("hang", "no data for"), ("pings", "not finished")]
+    ("scenario", "said"), [("stall", "no data for"), ("hang", "not finished"), ("pings", "not finished")]
 )
 async def test_silent_model_times_out(endpoint: ScriptedEndpoint, scenario: str, said: str) -> None:
     endpoint.queue_scenarios([scenario])
     gap = 30.0 if scenario == "pings" else 0.4
     _, line = await collect_failure(
-        create_diagnostician(endpoint, gap_s=gap, whole_s=1.0 if scenario == "pings" else 8.0)
+        create_diagnostician(endpoint, gap_s=gap, whole_s=8.0 if scenario == "stall" else 1.0)
     )
     assert said in line
 
@@ -283,3 +283,41 @@ async def test_cached_tokens_count_and_silent_thinking_is_waited_for(monkeypatch
     assert used.tokens_in == 2000
     assert estimate_cost("claude-sonnet-5-5", used) == pytest.approx(((900 + 125 + 100) * 2 + 10 * 10) / 1e6)
     assert calculate_price(Advice("", "", "new-model", tokens_in=10**6, tokens_out=10**6)) == 60
+
+
+@pytest.mark.thorough
+async def test_schema_compilation_does_not_count_as_silence(endpoint: ScriptedEndpoint) -> None:
+    endpoint.behaviour.read_s = 4.0
+    chunks = await collect_chunks(create_diagnostician(endpoint, gap_s=3.0))
+    assert isinstance(chunks[-1], DiagnosisAnswer)
+
+
+@pytest.mark.parametrize("looks", [0, 2])
+def test_thinking_is_disabled_only_without_tools(looks: int) -> None:
+    request = ModelClient(ModelSettings(looks=looks)).build_request(build_kill_bundle(), FAULTS)
+    assert request.get("thinking") == (None if looks else {"type": "disabled"})
+
+
+@pytest.mark.thorough
+async def test_gateway_url_may_end_in_v1(endpoint: ScriptedEndpoint) -> None:
+    chunks = await collect_chunks(ModelClient(ModelSettings(base_url=f"{endpoint.url}/v1")))
+    assert isinstance(chunks[-1], DiagnosisAnswer)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("reply", [b"\5\xff", b""], ids=["refuses", "hangs up"])
+async def test_socks_proxy_is_used(endpoint: ScriptedEndpoint, monkeypatch: pytest.MonkeyPatch, reply: bytes) -> None:
+    greetings = []
+
+    async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        greetings.append(await reader.readexactly(3))
+        writer.write(reply)
+        writer.close()
+
+    for name in ("http_proxy", "no_proxy"):
+        monkeypatch.setenv(name, "")
+    async with await asyncio.start_server(refuse, "127.0.0.1", 0) as proxy:
+        monkeypatch.setenv("all_proxy", f"socks5://127.0.0.1:{proxy.sockets[0].getsockname()[1]}")
+        _, line = await collect_failure(create_diagnostician(endpoint))
+    assert greetings == [b"\5\1\0"]
+    assert "cannot be reached" in line

@@ -27,6 +27,9 @@ class _RawHypothesis(msgspec.Struct):
     contradicting: list[str]
     test: str
 
+    def __post_init__(self) -> None:
+        self.fault = self.fault.lower()
+
 
 class _RawAnswer(msgspec.Struct):
     narrative: str
@@ -39,6 +42,11 @@ class _RawAnswer(msgspec.Struct):
     recommended_action: str
     action_commands: list[str]
     risks: list[str]
+
+    def __post_init__(self) -> None:
+        # Structured outputs do not guarantee the case of an enum value.
+        self.fault = self.fault.lower()
+        self.severity = self.severity.lower()
 
 
 def format_error(error: BaseException) -> str:
@@ -54,6 +62,8 @@ def check_complete(message: Message) -> None:
         raise DiagnosisError(f"the answer hit the limit of {MAX_TOKENS} tokens, or that of the model's context")
     if message.stop_reason is None:
         raise DiagnosisError("the answer ended early; the text so far is kept")
+    if message.stop_reason != "end_turn":
+        raise DiagnosisError(f"the model stopped early ({clean_line(message.stop_reason, 60)}); try again")
 
 
 def parse_answer(text: str, bundle: Bundle) -> DiagnosisAnswer:

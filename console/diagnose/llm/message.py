@@ -211,6 +211,11 @@ class Message:
         return [b for b in self.blocks.values() if b.kind == "tool_use"]
 
     @property
+    def has_output(self) -> bool:
+        """Whether any text, thinking or tool argument has arrived."""
+        return any(block.parts for block in self.blocks.values())
+
+    @property
     def is_thinking(self) -> bool:
         """Whether the newest block is one of thinking, which the API may send without any text."""
         return bool(self.blocks) and next(reversed(self.blocks.values())).kind.endswith("thinking")

@@ -30,7 +30,7 @@ DEFAULT_MODEL = DiagnoseSettings().model
 UNNAMED_LOCAL_MODEL = "local-model"  # llama.cpp answers to any name
 ANTHROPIC_URL = "https://api.anthropic.com"
 NO_MODEL_REASON = "ANTHROPIC_API_KEY is not set, and diagnose.base_url names no local model"
-MAX_ANSWER_S = 60.0
+MAX_ANSWER_S = 240.0  # the API may take 180s to compile a new schema
 MAX_LOCAL_ANSWER_S = 600.0
 MAX_EVENT_GAP_S = 15.0  # seconds without an event; pings do not count
 MAX_LOCAL_EVENT_GAP_S = 60.0
@@ -68,6 +68,11 @@ class ModelSettings(Struct, frozen=True):
     has_key: bool = False  # the environment holds a credential for Anthropic
 
     @property
+    def root_url(self) -> str:
+        """The base URL without a trailing `/v1`, which every request path already has."""
+        return self.base_url.removesuffix("/v1")
+
+    @property
     def is_available(self) -> bool:
         """Whether there is a model to ask."""
         return self.is_local or self.has_key
@@ -86,7 +91,8 @@ def build_model_settings(settings: DiagnoseSettings, environ: Mapping[str, str] 
     register_secret(*headers.values())
     model = MODEL_BY_TIER.get(settings.model.lower(), settings.model)
     has_key = bool(environ.get("ANTHROPIC_API_KEY") or environ.get("ANTHROPIC_AUTH_TOKEN"))
-    is_local = url != ANTHROPIC_URL and not has_key if settings.api == "auto" else settings.api == "openai"
+    is_anthropic = url.removesuffix("/v1") == ANTHROPIC_URL
+    is_local = not is_anthropic and not has_key if settings.api == "auto" else settings.api == "openai"
     return ModelSettings(
         model=UNNAMED_LOCAL_MODEL if is_local and model == DEFAULT_MODEL else model,
         base_url=url,
@@ -124,7 +130,7 @@ class ModelClient:
         request = self._build_question(build_system_prompt(faults), build_user_text(bundle), schema)
         if self.settings.looks:
             request["tools"] = list(MODEL_TOOLS)
-        if "haiku" in self.settings.model:
+        elif "haiku" in self.settings.model:  # with a JSON format and no thinking, Haiku may skip tool calls
             request["thinking"] = {"type": "disabled"}  # the first text comes sooner; larger models do not allow it
         return request
 
@@ -247,12 +253,13 @@ class ModelClient:
         gap_s = self.settings.gap_s
         add_event = message.add_chat_event if is_local else message.add_event
         read_events = self._read_chat if is_local else self._read_messages
+        # A local server is silent while it reads the request, and Anthropic's API while it compiles a new schema.
+        may_start_late = is_local or "format" in wire_request.get("output_config", {})
         async with contextlib.aclosing(read_events(wire_request)) as events:
             while True:
                 try:
-                    # A local server is silent while it reads the request, which can take minutes on a CPU, and
-                    # Anthropic's API while the model thinks.
-                    may_be_silent = not message.blocks if is_local else message.is_thinking
+                    is_starting = may_start_late and not message.has_output
+                    may_be_silent = is_starting or (message.is_thinking and not is_local)
                     async with asyncio.timeout(None if may_be_silent else gap_s):
                         event = await anext(events)
                 except StopAsyncIteration:
@@ -264,7 +271,7 @@ class ModelClient:
 
     async def _read_chat(self, wire_request: dict[str, Any]) -> AsyncGenerator[str, None]:
         """Yield the events of Chat Completions, as JSON. The SDK has no part in it, so no key of Anthropic is sent."""
-        url = f"{self.settings.base_url.removesuffix('/v1')}/v1/chat/completions"
+        url = f"{self.settings.root_url}/v1/chat/completions"
         headers = {**http_body.PLAIN_ONLY, **(self.settings.headers or {})}
         async with self._http.stream("POST", url, json=wire_request, headers=headers) as response:
             if (status := response.status_code) != 200:
@@ -293,7 +300,8 @@ class ModelClient:
         except anthropic.AuthenticationError as error:
             raise DiagnosisError("the API key was refused (401); check ANTHROPIC_API_KEY") from error
         except anthropic.RateLimitError as error:
-            raise DiagnosisError("rate limited (429); ask again in a moment") from error
+            # A spending cap is a 429 too, and only the API's message says whether waiting helps.
+            raise DiagnosisError(f"rate limited (429): {clean_line(_get_api_message(error), 400)}") from error
         except anthropic.APIStatusError as error:
             raise DiagnosisError(f"the API failed: {_describe_status_error(error)}") from error
         except anthropic.APIConnectionError as error:
@@ -318,7 +326,7 @@ class ModelClient:
         if self._sdk_client is None and not settings.is_local:
             sdk = await asyncio.to_thread(importlib.import_module, "anthropic")
             self._sdk_client = sdk.AsyncAnthropic(
-                base_url=settings.base_url,
+                base_url=settings.root_url,
                 max_retries=0,  # one request per key press; the operator decides whether to ask again
                 timeout=self._http.timeout,
                 http_client=self._http,
@@ -336,12 +344,15 @@ class ModelClient:
                     await http.aclose()
 
 
+def _get_api_message(error: Any) -> str:
+    return getattr(error, "api_message", None) or getattr(error, "message", None) or str(error)
+
+
 def _describe_status_error(error: Any) -> str:
     """Return the API's own message; an error within a running stream has status 200."""
-    line = getattr(error, "api_message", None) or getattr(error, "message", None) or str(error)
     kind = getattr(error, "type", None) or "error"
     detail = "in the middle of the answer" if error.status_code == 200 else f"status {error.status_code}"
-    return clean_line(f"{kind}, {detail}: {line}", 200)
+    return clean_line(f"{kind}, {detail}: {_get_api_message(error)}", 200)
 
 
 def _build_size_hook(httpx: Any) -> Callable[[Any], Awaitable[None]]:

@@ -93,8 +93,9 @@ def build_answer_schema(bound_to: Bundle | None = None) -> dict[str, Any]:
     evidence = describe_list(describe("string", enum=bound_to and list(bound_to.ids)), maxItems=3)
     share = describe("number", enum=[n / 10 for n in range(11)])
     message = describe("string", maxLength=200)
+    # A model may end a list after one item if the items end in free text, so a number comes last.
     hypothesis = _describe_object(
-        fault=fault, component=component, probability=share, supporting=evidence, contradicting=evidence, test=message
+        fault=fault, component=component, supporting=evidence, contradicting=evidence, test=message, probability=share
     )
     return _describe_object(
         narrative=describe("string", maxLength=700),

@@ -40,10 +40,13 @@ class _Answer(msgspec.Struct):
     contradictions: list[_Pair]
 
 
-def _build_schema() -> dict[str, object]:
+def _build_schema(is_local: bool) -> dict[str, object]:
     text = {"type": "string"}
     number = {"type": "integer"}
-    pair = {"first": number, "second": number, "about": text, "test": text, "proposal": text}
+    # Claude may end a list after one item if the items end in free text. A small local model picks the pair first.
+    numbers = {"first": number, "second": number}
+    texts = {"about": text, "test": text, "proposal": text}
+    pair = numbers | texts if is_local else texts | numbers
     item = {"type": "object", "properties": pair, "required": [*pair], "additionalProperties": False}
     return {
         "type": "object",
@@ -63,7 +66,7 @@ async def find_contradictions(statements: Sequence[Statement], settings: ModelSe
     model = ModelClient(settings)
     try:
         answer = await model.answer(
-            SYSTEM_PROMPT, fence_text(token_hex(8), _number_statements(statements)), _build_schema()
+            SYSTEM_PROMPT, fence_text(token_hex(8), _number_statements(statements)), _build_schema(settings.is_local)
         )
     finally:
         await model.close()
