@@ -108,11 +108,13 @@ class HttpConnection(asyncio.Protocol):
 
     def _end(self, error: Exception | None) -> None:
         self._is_closed = True
+        if self._failure is None and isinstance(error, OSError) and not self.response.is_complete:
+            self._failure = error  # only a clean close ends a body without a length (RFC 9112, section 8)
         if self._failure is None:
             try:
                 self.response.feed_eof()
             except DisconnectedError as disconnection:
-                self._failure = error if isinstance(error, OSError) else disconnection
+                self._failure = disconnection
         self._wake_reader(True)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -133,6 +135,10 @@ class HttpConnection(asyncio.Protocol):
             self._is_paused = True
             self.transport.pause_reading()
         self._wake_reader(True)
+
+    def eof_received(self) -> None:
+        """Record a clean close, so that an error during the TLS shutdown does not fail a complete response."""
+        self._end(None)
 
     def connection_lost(self, error: Exception | None) -> None:
         """End the response, as complete or as failed."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
+from .http_request import CONTROL_CHARACTER, TOKEN
+
 MAX_HEADERS = 128
 MAX_HEAD_BYTES = 64_000  # also between two pieces of a body, where chunk extensions and trailers stand
 QUOTED_BYTES = 60
@@ -38,7 +40,10 @@ class ResponseParser:
         self._header_bytes = 0
         self._bytes_without_body = 0
         self._llhttp = HttpResponseParser(self)
-        self._llhttp.set_dangerous_leniencies(lenient_optional_cr_before_lf=True, lenient_spaces_after_chunk_size=True)
+        # `lenient_headers` unfolds headers (RFC 9112, section 5.2). `on_header` repeats the checks that it disables.
+        self._llhttp.set_dangerous_leniencies(
+            lenient_headers=True, lenient_optional_cr_before_lf=True, lenient_spaces_after_chunk_size=True
+        )
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes. Raises MalformedResponseError."""
@@ -109,6 +114,8 @@ class ResponseParser:
         if not self.status_code:
             key = name.decode("latin-1").lower()
             text = value.decode("latin-1").strip()
+            if not TOKEN.fullmatch(key) or CONTROL_CHARACTER.search(text):
+                raise MalformedResponseError(f"invalid character in header {name[:QUOTED_BYTES]!r}")
             self.headers[key] = f"{self.headers[key]}, {text}" if key in self.headers else text
 
     def on_headers_complete(self) -> None:

@@ -14,8 +14,8 @@ from msgspec import Struct
 Headers = Iterable[tuple[str, str]]
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _UNQUOTED = "%/?:@!$&'()*+,;="
-_TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
-_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 class Url(Struct, frozen=True):
@@ -62,11 +62,11 @@ def format_authority(host: str, port: int) -> str:
 
 def encode_request(method: str, target: str, authority: str, headers: Headers = (), body: bytes = b"") -> bytes:
     """Return a whole request. Raises ValueError for a target or header that would break its line."""
-    if not _TOKEN.fullmatch(method) or " " in target or not (target + authority).isprintable():
+    if not TOKEN.fullmatch(method) or " " in target or not (target + authority).isprintable():
         raise ValueError("the request has an invalid method or target")
     lines = [f"{method} {target} HTTP/1.1", f"Host: {authority}"]
     for name, value in headers:
-        if not _TOKEN.fullmatch(name) or _CONTROL_CHARACTER.search(value):
+        if not TOKEN.fullmatch(name) or CONTROL_CHARACTER.search(value):
             raise ValueError(f"the header {name[:60]!r} is invalid")
         lines.append(f"{name}: {value}")
     if body or method in ("POST", "PUT", "PATCH"):

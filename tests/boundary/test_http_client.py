@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import socket
+import struct
 
 import pytest
 
@@ -104,6 +106,9 @@ async def test_a_command_is_never_repeated(pool):
         pytest.param(CHUNKED + b"0\r\nA: ", b"b" * 10_000, "bytes of headers", id="endless trailer"),
         pytest.param(CHUNKED + b"5\r\nab", b"", "complete response", id="closed in a chunk"),
         pytest.param(WHOLE[:-1], b"", "complete response", id="closed in the body"),
+        pytest.param(OK + b"A: \x1b[2J\r\n\r\n", b"", "invalid character", id="control character"),
+        pytest.param(OK + b"Content-Length : 2\r\n\r\nab", b"", "invalid character", id="space in a name"),
+        pytest.param(OK + b"A: b\r\n", b" c\r\n" * 5000, "bytes of headers", id="endless folding"),
         pytest.param(b"SSH-2.0\r\n", b"", "SSH-2.0", id="no HTTP"),
     ],
 )
@@ -145,3 +150,32 @@ def test_url_parser_escapes_the_request_line():
         parse_url("http://host/\r\nA: b")
     with pytest.raises(ValueError, match="header"):
         encode_request("GET", "/", "host", [("A", "b\r\nC: d")])
+
+
+@pytest.mark.parametrize("bytewise", [False, True])
+async def test_folded_headers_are_unfolded(pool, bytewise):
+    folded = OK + b"A: b\r\n c\r\n\td\r\nContent-Length:\r\n 2\r\n\r\nab"
+    async with (
+        serve_in_turn(folded, bytewise=bytewise) as (url, _),
+        pool.stream("GET", url, connect_s=DEADLINE_S, read_s=DEADLINE_S) as response,
+    ):
+        assert response.headers["a"].split() == ["b", "c", "d"]
+        assert b"".join([piece async for piece in response.aiter_raw()]) == b"ab"
+
+
+async def test_reset_does_not_complete_a_body_without_a_length(pool):
+    has_head = asyncio.Event()
+
+    async def serve(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(OK + b"\r\n")
+        await has_head.wait()
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        writer.transport.abort()
+
+    with contextlib.closing(await asyncio.start_server(serve, "127.0.0.1", 0)) as server:
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with pool.stream("GET", url, connect_s=DEADLINE_S, read_s=DEADLINE_S) as response:
+            has_head.set()
+            with pytest.raises(HttpError, match="reset"):
+                await anext(response.aiter_raw())
