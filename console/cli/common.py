@@ -408,9 +408,7 @@ def check_answered(view: View) -> None:
     has_answered = any(p.reach.answered for name in cluster.members for p in cluster.get_probes(name).values())
     if not (cluster.stores or cluster.instances or has_answered):
         reason = "; ".join(list_source_errors(cluster)) or "no store, no container"
-        raise CommandError(
-            clean_line(f"nothing answered: neither engine, nor PD, nor a store ({reason})", 600), ExitCode.UNREACHABLE
-        )
+        raise CommandError(clean_line(f"nothing answered with cluster data ({reason})", 600), ExitCode.UNREACHABLE)
 
 
 def list_source_errors(cluster: Cluster) -> list[str]:

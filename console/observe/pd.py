@@ -36,6 +36,7 @@ from console.tikv.pd_responses import (
 
 from . import probe
 from .clock import Clock
+from .denied_paths import DeniedPaths
 from .direct_probe import DIRECT_OFFSET_S, DirectProbe
 from .pace import Pace, Poll, PollRate
 from .supervised_source import Emit, HealthReporter, supervise
@@ -152,6 +153,7 @@ class PdMemberProbe:
         self._refused = False  # whether the published port refused the last connection
         self._skips_left: dict[str, int] = {}  # by kind: how many more times the request is left out
         self._health = HealthReporter(name, emit, clock, poll_s)
+        self._denied = DeniedPaths(HealthReporter(f"{name} access", emit, clock, poll_s))
         self._reach = DirectProbe(name, PD_PING, url, own, clock, emit, client.tls, pace)
         self._client = client
         self._tls = TlsCheck()
@@ -184,6 +186,7 @@ class PdMemberProbe:
         response = await probe.get(url, PD_PING, self._clock.to_real_seconds(PING_DEADLINE_S), self._client.tls)
         self._pace.note_response(self.name, response)
         self._refused = response.get("error") == "ConnectError"
+        response = self._denied.record_response(PD_PING, response)
         self._send("ping", await self._tls.explain(url, response))
 
     def _choose_url(self) -> str | None:
@@ -237,7 +240,7 @@ class PdMemberProbe:
             deadline_s=deadline,
             count_only=poll.counted,
         )
-        recorded_response = reduce_response(poll, response)
+        recorded_response = self._denied.record_response(poll.path, reduce_response(poll, response))
         if not response.status:
             recorded_response = await self._tls.explain(url, recorded_response)
         if not response.status or (poll.kind == "stores" and "body" not in recorded_response):

@@ -139,11 +139,11 @@ def _describe_os_error(error: OSError, is_connected: bool, url: str) -> dict[str
 
 @lru_cache(maxsize=4096)
 def _build_request(url: str, path: str, held: bool) -> bytes:
-    parts = parse_url(url)
+    parts = parse_url(url.rstrip("/") + path)  # a proxy may serve the API under a path prefix
     headers = [] if held else [("Connection", "close")]
     if parts.authorization:
         headers.append(("Authorization", parts.authorization))
-    return encode_request("GET", path, parts.authority, headers)
+    return encode_request("GET", parts.target, parts.authority, headers)
 
 
 async def _open_connection(url: str, deadline_s: float, tls: TlsAccess) -> HttpConnection:

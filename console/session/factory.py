@@ -46,9 +46,9 @@ RECORD_FOLDER = "records"
 async def open_session(options: Options) -> Session:
     """Return a session that is not yet started. Raises OpenError.
 
-    If a cluster was named (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, a docker context), the session
-    is for that cluster or an error is raised. Otherwise a scratch lab that is up comes first. A simulated cluster is
-    used only if none was named and none was found; the session then says why.
+    If a cluster was named (`--live`, `--project`, `--docker-host`, `--pd`, DOCKER_HOST, DOCKER_CONTEXT, a remote
+    context), the session is for that cluster or an error is raised. Otherwise a running scratch lab comes first. A
+    simulated cluster is used only if none was named and none was found; the session then says why.
     """
     if options.pd:
         return await _open_pd_only(options)

@@ -169,7 +169,8 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
         try:
             await lab.list_machines()
         except PlatformError as error:
-            raise PlatformError(f"the engine at {clean_line(known.engine_url)} cannot be reached: {error}") from error
+            problem = "cannot be used" if error.status else "cannot be reached"
+            raise PlatformError(f"the engine at {clean_line(known.engine_url)} {problem}: {error}") from error
         yield lab
     finally:
         await lab.disconnect()

@@ -117,6 +117,8 @@ class ReadingSupervisor:
         url = directory.pd_urls.get(member, "")
         if not urlsplit(url).hostname:
             raise PlatformError(f"the address of {member} is not known")
+        if urlsplit(url).path.strip("/"):  # the proxy's root may serve another cluster
+            raise PlatformError(f"{member} is behind a path prefix, which gRPC does not support")
         host, port = parse_address(url)
         return Endpoint(member, host, port, () if instance is None else instance.addresses)
 

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from console.boundary import caps, http_body, json_text
+from console.boundary.error_page import is_html, quote_body
 from console.boundary.http_client import HttpError
 from console.boundary.shapes import read_mapping
 from console.model.text import clean_line, register_credentials
@@ -214,11 +215,14 @@ def use_fixed_members(urls: Mapping[str, str]) -> Members:
 
 def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
     """Return an HTTP response as a value."""
-    text = content[:300].decode(errors="replace").strip()
+    is_page = is_html(content)
+    text = quote_body(content).removeprefix(f"{status} ") if is_page else content[:300].decode(errors="replace").strip()
     if status == 400 and PLAIN_TO_TLS in content[:300]:
         return PdResponse(member, error=SPEAKS_TLS, message=TLS_ADVICE)
     if status >= 300:
         return PdResponse(member, status, text, text)
+    if is_page:
+        return PdResponse(member, status, None, text, BAD_ANSWER, f"an HTML page instead of JSON: {text}")
     if not content.strip():
         return PdResponse(member, status)
     try:
@@ -227,7 +231,7 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
         return PdResponse(member, status, None, text, BAD_ANSWER, f"an answer of {error}")
     except ValueError:
         # PD answers commands with a plain sentence.
-        plain = not text.startswith(("<", "{", "[")) and len(content) <= 300
+        plain = not text.startswith(("{", "[")) and len(content) <= 300
         if plain:
             return PdResponse(member, status, text, text)
         return PdResponse(member, status, None, text, BAD_ANSWER, "the answer is not JSON")

@@ -31,19 +31,20 @@ async def find_lab(selector: LabSelector) -> DockerLab:
         engine_choices = find_engines(selector.address, selector.settings)
     except PlatformError as error:
         raise OpenError(str(error), ExitCode.USAGE) from error
-    is_named = bool(selector.project) or selector.must_be_live or any(w.chosen for w in engine_choices)
-    if not is_named and not _is_engine_listening(engine_choices[0]):
-        raise NoClusterError("no Docker engine runs here (there is no socket, or nothing listens on it)")
+    is_named = bool(selector.project) or selector.must_be_live or any(w.is_explicit for w in engine_choices)
+    is_chosen = is_named or engine_choices[0].chosen
+    if not is_named:
+        _check_local_socket(engine_choices[0])
     engines = [Engine(w) for w in engine_choices]
     try:
-        projects_allowed = await _find_projects(selector, engines, None if is_named else FIND_TIMEOUT_S)
-        project = _choose_project(selector, projects_allowed, is_named)
+        projects_allowed = await _find_projects(selector, engines, None if is_chosen else FIND_TIMEOUT_S)
+        project = _choose_project(selector, projects_allowed, is_named, accept_unlabeled=is_chosen)
         lab = await _narrow_to_cluster(await DockerLab.create(engines, project, selector.settings), selector)
         lab.is_simulated = await _are_simulated(engines)
     except Exception as error:
         await asyncio.gather(*(e.close() for e in engines))
         if isinstance(error, PlatformError):
-            raise OpenError(f"the Docker engine cannot be reached: {error}") from error
+            raise OpenError(f"the Docker engine cannot be used: {error}") from error
         raise
     return lab
 
@@ -108,7 +109,9 @@ async def _find_projects(selector: LabSelector, engines: Sequence[Engine], timeo
     return is_allowed_by_project
 
 
-def _choose_project(selector: LabSelector, projects_allowed: dict[str, bool], named: bool) -> str:
+def _choose_project(
+    selector: LabSelector, projects_allowed: dict[str, bool], named: bool, *, accept_unlabeled: bool
+) -> str:
     """Return the requested project. Raises OpenError if there is none, or several candidates."""
     if selector.project:
         if selector.project in projects_allowed:
@@ -118,7 +121,9 @@ def _choose_project(selector: LabSelector, projects_allowed: dict[str, bool], na
             f"no project {selector.project!r} with TiKV or PD containers runs on this engine (there are: "
             f"{known_projects})"
         )
-    candidates = sorted(p for p, ok in projects_allowed.items() if ok) or (sorted(projects_allowed) if named else [])
+    candidates = sorted(p for p, ok in projects_allowed.items() if ok)
+    if not candidates and accept_unlabeled:
+        candidates = sorted(projects_allowed)
     if len(candidates) > 1:
         candidate_names = ", ".join(candidates)
         raise OpenError(f"several clusters run here, choose one with --project: {candidate_names}", ExitCode.USAGE)
@@ -135,15 +140,29 @@ def _choose_project(selector: LabSelector, projects_allowed: dict[str, bool], na
     )
 
 
+def _check_local_socket(endpoint: EngineEndpoint) -> None:
+    """Raise NoClusterError if the local engine is stopped, or this user may not access its socket."""
+    place = clean_line(f"{endpoint.socket_path} ({endpoint.source})")
+    try:
+        is_listening = _is_engine_listening(endpoint)
+    except PermissionError as error:
+        raise NoClusterError(
+            f"permission denied on the Docker socket {place}; join the `docker` group and log in again"
+        ) from error
+    if not is_listening:
+        raise NoClusterError(f"no Docker engine runs here: nothing is listening on {place}")
+
+
 def _is_engine_listening(endpoint: EngineEndpoint) -> bool:
-    """Return whether a process listens on a local socket. A socket without access rights counts as present."""
-    path = endpoint.url.removeprefix("unix://")
+    """Return whether a process listens on a local socket. Raises PermissionError."""
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(FIND_TIMEOUT_S)
         try:
-            probe.connect(path)
+            probe.connect(endpoint.socket_path)
         except (FileNotFoundError, ConnectionRefusedError):
             return False
+        except PermissionError:
+            raise
         except OSError:
             return True
     return True

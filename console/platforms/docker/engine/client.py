@@ -27,6 +27,7 @@ from .daemon_threads import run_in_thread
 from .endpoint import EngineEndpoint
 from .errors import EngineError, describe_engine_error, shorten_id
 from .output_streams import FrameDecoder, LineSplitter
+from .refusals import build_refusal
 from .response_caps import build_response_hook, collect_output
 
 if TYPE_CHECKING:
@@ -208,8 +209,10 @@ class Engine:
         except EngineError as error:
             raise EngineError(f"{what}: {error}", error.status) from error
         except docker.errors.APIError as error:
-            text = str(error.explanation or error).strip()
-            raise EngineError(f"{what}: {text}", error.status_code) from error
+            response = error.response
+            request = response.request
+            refusal = build_refusal(request.method, request.path_url, response.status_code, response.content)
+            raise EngineError(f"{what}: {refusal}", refusal.status, retryable=refusal.retryable) from error
         except (docker.errors.DockerException, requests.RequestException, OSError) as error:
             raise EngineError(f"{self._of_host}{what}: {describe_engine_error(error)}", retryable=True) from error
         except (ValueError, TypeError, LookupError, AttributeError) as error:

@@ -13,18 +13,16 @@ from contextlib import asynccontextmanager
 from functools import cached_property
 from urllib.parse import SplitResult, urlencode, urlsplit
 
-from console.boundary import caps, http_body, json_text
+from console.boundary import caps, http_body
 from console.boundary.http_client import HttpPool, Response, UnixPool
 from console.boundary.http_connection import HttpConnection
 from console.boundary.http_request import format_authority
-from console.boundary.shapes import read_mapping
 
-from .endpoint import DEFAULT_URL, EngineEndpoint, EngineTls
+from .endpoint import DEFAULT_URL, UNIX_SCHEMES, EngineEndpoint, EngineTls
 from .errors import EngineError
+from .refusals import MAX_REFUSAL_BYTES, build_refusal, is_refusal
 
 IDLE_SSH_S = 600.0  # a new connection needs a new login
-MAX_REFUSAL_BYTES = 20_000
-_UNIX_SCHEMES = ("unix", "http+unix")
 _HIDDEN_FROM_SSH = ("LD_LIBRARY_PATH", "SSL_CERT_FILE")  # the SDK, which sends most commands, hides them too
 
 
@@ -50,8 +48,9 @@ class EngineConnections:
         context = self._context if url.startswith("https://") else None
         async with pool.stream(method, url, connect_s=connect_s, read_s=None, context=context) as response:
             http_body.refuse_compressed(response.headers)
-            if response.status_code >= 300 and response.status_code != 304:  # 304: the container is in that state
-                raise EngineError(await _read_refusal(response), response.status_code)
+            if is_refusal(response.status_code, response.headers):
+                content = await http_body.read_body(response, caps.ENGINE_RESPONSE, MAX_REFUSAL_BYTES)
+                raise build_refusal(method, path, response.status_code, content)
             yield response
 
     async def close(self) -> None:
@@ -73,7 +72,7 @@ class EngineConnections:
 
     def _build_pool(self, url: str) -> HttpPool:
         scheme, _, place = url.rpartition("://")
-        if scheme in _UNIX_SCHEMES:
+        if scheme in UNIX_SCHEMES:
             return UnixPool(place.rstrip("/") or DEFAULT_URL.removeprefix("unix://"))
         parts = urlsplit(url if scheme else f"tcp://{url}")
         if parts.query or parts.fragment or parts.password:
@@ -88,16 +87,6 @@ class EngineConnections:
         authority = format_authority(parts.hostname or "127.0.0.1", parts.port)
         self._base_url = f"{'https' if is_tls else 'http'}://{authority}{parts.path.rstrip('/')}"
         return HttpPool()
-
-
-async def _read_refusal(response: Response) -> str:
-    """Return the engine's own words for a refusal."""
-    content = (await http_body.read_body(response, caps.ENGINE_RESPONSE, MAX_REFUSAL_BYTES))[:MAX_REFUSAL_BYTES]
-    try:
-        message = read_mapping(json_text.decode_json(content, caps.ENGINE_RESPONSE)).get("message")
-    except ValueError:
-        message = content.decode(errors="replace")
-    return str(message or "").strip() or f"HTTP {response.status_code} {response.reason[:100]}"
 
 
 class _SshPool(HttpPool):

@@ -25,6 +25,7 @@ from .errors import EngineError
 DEFAULT_SOCKET = "default socket"
 DEFAULT_URL = "unix:///var/run/docker.sock"
 DESKTOP_SOCKET = ".docker/run/docker.sock"  # in the home folder; Docker Desktop may leave out its link in /var/run
+UNIX_SCHEMES = ("unix", "http+unix")
 DEADLINE_S = 5.0
 MAX_DEADLINE_S = 60.0
 DEADLINE_VARIABLE = "DOCKER_CLIENT_TIMEOUT"  # Compose and other clients of the SDK read it too
@@ -57,6 +58,7 @@ class EngineEndpoint(Struct, frozen=True):
     tls: EngineTls | None = None
     deadline_s: float = DEADLINE_S  # for one answer
     host: str = ""  # its name among several engines; empty for a single one
+    is_current_context: bool = False  # taken from the docker CLI's config file
 
     @property
     def label(self) -> str:
@@ -65,11 +67,22 @@ class EngineEndpoint(Struct, frozen=True):
 
     @property
     def chosen(self) -> bool:
-        """Return whether somebody chose the address, by an argument, the environment or a context.
-
-        If such an engine cannot be used, that is an error.
-        """
+        """Return whether the address comes from an argument, the environment or a context."""
         return self.source != DEFAULT_SOCKET
+
+    @property
+    def is_explicit(self) -> bool:
+        """Return whether the user asked for this engine, so that the simulator must not replace it.
+
+        Docker Desktop, Colima and rootless Docker make their own context current, so a local one does not count.
+        """
+        return self.chosen and not (self.is_current_context and self.socket_path)
+
+    @property
+    def socket_path(self) -> str:
+        """Return the path of the engine's Unix socket; empty for other transports."""
+        scheme, _, path = self.url.partition("://")
+        return path if scheme in UNIX_SCHEMES else ""
 
 
 _HOST_NAME = re.compile(r"(?P<host>[A-Za-z0-9][\w.-]{0,30})=(?P<place>\S+)", re.ASCII)
@@ -124,7 +137,8 @@ def _find_address(host: str | None) -> EngineEndpoint:
     if url := os.environ.get("DOCKER_HOST"):
         return EngineEndpoint(url, "DOCKER_HOST", _is_remote(url), _find_tls(url))
     name = os.environ.get("DOCKER_CONTEXT")
-    return _build_context_endpoint(_read_context(name))
+    endpoint = _build_context_endpoint(_read_context(name))
+    return replace(endpoint, is_current_context=endpoint.chosen and not name)
 
 
 def _find_in_context(name: str) -> EngineEndpoint:

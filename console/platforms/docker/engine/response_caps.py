@@ -15,6 +15,7 @@ from typing import Any
 from console.boundary import caps, http_body, json_text
 
 from .errors import EngineError
+from .refusals import build_refusal, is_refusal
 
 PIECE_BYTES = 65_536
 
@@ -45,6 +46,9 @@ def build_response_hook(whole_s: float) -> Any:
     """
 
     def check_response(response: Any, *, stream: bool = False, **_: Any) -> None:
+        if response.ok and is_refusal(response.status_code, response.headers):
+            response.close()  # the SDK would follow a redirect, and treat a login page as success
+            raise build_refusal(response.request.method, response.request.path_url, response.status_code, b"")
         try:
             http_body.refuse_compressed(response.headers)
             if stream:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from console.boundary import caps, http_body, json_text
+from console.boundary.error_page import quote_body
 from console.boundary.http_client import HttpError, Response
 from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
@@ -24,7 +25,6 @@ from .failures import (
     describe_connection_error,
     describe_foreign_answer,
     may_be_foreign,
-    quote_body,
     read_status_message,
 )
 from .login import KubeLogin

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import html
 import os
-import re
 import ssl
 from typing import Protocol
 
 from console.boundary import caps, json_text
+from console.boundary.error_page import quote_body
 from console.boundary.http_body import HttpResponse
 from console.boundary.http_parser import DisconnectedError, MalformedResponseError
 from console.boundary.http_proxy import ProxyError
@@ -20,8 +19,6 @@ from .proxy import describe_proxy
 
 PROXY_LOGIN_STATUS = 407
 _GATEWAY_STATUSES = (502, 504)  # neither PD nor a store answers so, and the API server only with a Status
-_TITLE_PATTERN = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
-_TAG_PATTERN = re.compile(r"<[^<>]*>")
 
 
 class ApiResponse(HttpResponse, Protocol):
@@ -56,16 +53,6 @@ def describe_foreign_answer(access: KubeAccess, response: ApiResponse, raw: byte
     is_proxy = access.proxy and (response.status_code == PROXY_LOGIN_STATUS or access.server.startswith("http:"))
     responder = f"the proxy {describe_proxy(access.proxy or '')}" if is_proxy else f"a gateway at {access.server}"
     return f"{responder} answers in place of Kubernetes with HTTP {response.status_code}: {content}"
-
-
-def quote_body(raw: bytes) -> str:
-    """Return the words of a body; of a page, its title and the beginning of its text."""
-    text = raw[:20_000].decode("utf-8", "replace")
-    title = match[1] if (match := _TITLE_PATTERN.search(text)) else ""
-    body = re.split(r"(?i)<(?:script|style)", re.split(r"(?i)</head>|</title>", text)[-1])[0]
-    words = " ".join(html.unescape(_TAG_PATTERN.sub(" ", body)).split())
-    title = " ".join(html.unescape(title).split())
-    return clean_line(words if title in words else f"{title}: {words}".removesuffix(": "), 200)
 
 
 def describe_connection_error(access: KubeAccess, error: Exception) -> str:

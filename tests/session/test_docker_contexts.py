@@ -1,0 +1,92 @@
+"""Test the fallback to the simulator under a Docker context, as Docker Desktop, Colima and rootless Docker set one."""
+
+import contextlib
+import os
+import socket
+import tempfile
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from console.faults.platform import LabSelector
+from console.model.platform import NoClusterError, OpenError
+from console.platforms.docker.search import find_lab
+from console.session.factory import open_session
+from console.session.options import Options
+from console.settings import Settings
+
+pytestmark = pytest.mark.thorough
+NOBODY_UID = 65534
+
+
+@pytest.fixture
+def socket_path(monkeypatch):
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        os.chmod(directory, 0o755)
+        monkeypatch.setenv("DOCKER_CONFIG", directory)
+        use_context("desktop-linux", f"unix://{directory}/docker.sock")
+        yield f"{directory}/docker.sock"
+
+
+def use_context(name, host):
+    from docker.context import ContextAPI
+
+    Path(os.environ["DOCKER_CONFIG"], "config.json").write_text(f'{{"currentContext": "{name}"}}')
+    ContextAPI.create_context(name, host=host)
+
+
+@pytest.fixture(params=["running", "stopped"])
+async def reason(request, socket_path):
+    """Run or stop an engine without containers, and yield what the console must say about it."""
+
+    async def respond(request):
+        return web.json_response({"ApiVersion": "1.44"} if request.path == "/version" else [])
+
+    runner = web.ServerRunner(web.Server(respond))
+    await runner.setup()
+    if request.param == "running":
+        await web.UnixSite(runner, socket_path).start()
+        yield "`chaos-console up` starts one"
+    else:
+        yield f"{socket_path} (context desktop-linux)"
+    await runner.cleanup()
+
+
+async def test_local_context_falls_back_and_says_why(tmp_path, reason):
+    session = await open_session(Options(home=tmp_path, record=False))
+    why_simulated = session.view().why_simulated
+    await session.close("over")
+    assert reason in why_simulated
+
+
+@pytest.mark.parametrize("named_by", ["DOCKER_CONTEXT", "DOCKER_HOST", "--live", "--project", "--engine", "TCP"])
+async def test_named_cluster_never_falls_back(tmp_path, monkeypatch, socket_path, reason, named_by):
+    variables = {"DOCKER_CONTEXT": "desktop-linux", "DOCKER_HOST": f"unix://{socket_path}"}
+    options = {"--live": {"sim": False}, "--project": {"project": "lab"}, "--engine": {"address": "a=desktop-linux"}}
+    if named_by in variables:
+        monkeypatch.setenv(named_by, variables[named_by])
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))
+        if named_by == "TCP":
+            use_context("tunnel", f"tcp://127.0.0.1:{closed_port.getsockname()[1]}")
+        with pytest.raises(OpenError, match=r"cannot be used|no project"):
+            await open_session(Options(home=tmp_path, record=False, **options.get(named_by, {})))
+
+
+@pytest.mark.parametrize(("must_be_live", "error_type"), [(False, NoClusterError), (True, OpenError)])
+async def test_denied_socket_allows_the_fallback_unless_named(socket_path, must_be_live, error_type):
+    import console.platforms.docker.engine.sdk  # noqa: F401 (the unprivileged user may be unable to read the source)
+
+    with socket.socket(socket.AF_UNIX) as server, contextlib.ExitStack() as stack:
+        server.bind(socket_path)
+        server.listen()
+        os.chmod(socket_path, 0)
+        if os.geteuid() == 0:
+            for path in Path(socket_path).parent.rglob("*"):
+                os.chown(path, NOBODY_UID, -1)
+            os.seteuid(NOBODY_UID)
+            stack.callback(os.seteuid, 0)
+        with pytest.raises(OpenError, match=r"permission denied.*`docker`") as failure:
+            await find_lab(LabSelector("", "", "", must_be_live, Settings()))
+    assert failure.type is error_type
