@@ -45,6 +45,7 @@ def call_api(
     Raises ApiError.
     """
     import httpx
+    from socksio import SOCKSError  # httpx does not wrap it
 
     end = time.monotonic() + deadline_s
     request_headers = {**PLAIN_ONLY, "User-Agent": "chaos-console", **(headers or {})}
@@ -63,7 +64,7 @@ def call_api(
                     raise ApiError(f"no complete answer within {deadline_s:g} s")
                 parts.append(part)
             raw = b"".join(parts)
-    except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError) as error:
+    except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError, SOCKSError) as error:
         raise ApiError(f"no answer ({type(error).__name__})") from error
     except caps.ExcessError as error:
         raise ApiError(f"an answer of {error}") from error
