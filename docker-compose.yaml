@@ -18,7 +18,7 @@ x-pd: &pd
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
-  mem_limit: 512m
+  mem_limit: 1g
   healthcheck:
     test: ["CMD-SHELL", "curl -sf http://127.0.0.1:2379/pd/api/v1/ping || bash -c 'exec 3<>/dev/tcp/127.0.0.1/2379'"]
     interval: 5s
@@ -26,8 +26,9 @@ x-pd: &pd
     retries: 12
     start_period: 10s
 
+# `chaos-console up` sets TIKV_MEMORY_USAGE_LIMIT to 75% of TIKV_MEMORY.
 x-tikv-toml: &tikv-toml |
-  memory-usage-limit = "800MB"
+  memory-usage-limit = "${TIKV_MEMORY_USAGE_LIMIT:-3GB}"
   [storage]
   reserve-space = "0MB"
   reserve-raft-space = "0MB"
@@ -56,7 +57,8 @@ x-tikv: &tikv
   labels: *labels
   restart: "no"
   stop_grace_period: 30s
-  mem_limit: 1g
+  # An official release uses about 1.9 GB when idle: docs/live-labs.md#memory.
+  mem_limit: "${TIKV_MEMORY:-4g}"
   cpus: "${TIKV_CPUS:-1.5}"  # 0 where the engine has no CPU controller, as many rootless ones
   # As many as this configuration needs (max-open-files above); NOFILE=1000000 where the engine may give that.
   ulimits: { nofile: "${NOFILE:-20000}" }
@@ -72,7 +74,7 @@ x-tikv: &tikv
     interval: 5s
     timeout: 3s
     retries: 24
-    start_period: 20s
+    start_period: 60s
 
 x-observability: &observability
   profiles: [observability]
@@ -166,7 +168,7 @@ services:
     labels: *labels
     restart: "no"
     stop_grace_period: 30s
-    mem_limit: 1g
+    mem_limit: "${TIDB_MEMORY:-4g}"
     depends_on: [tikv0, tikv1, tikv2]
     entrypoint: ["/bin/sh", "-c"]
     command:

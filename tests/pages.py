@@ -62,7 +62,7 @@ The warning is an estimate, and needs the statistics of a Docker engine.
 FAULTS_REQUIREMENTS = """## What faults need from the engine and the kernel
 
 - In Docker, most network, disk and stress faults run in a helper container in the target's network namespace.
-  `chaos-console dev nettools` builds its image on the engine, from a base image that is pinned by digest.
+  `up` or `chaos-console dev nettools` builds its image on the engine, from a base image pinned by digest.
   The console never pulls an image while a fault is active.
 - `latency` and `reorder` use netem. If the kernel has none, they use NFQUEUE and a program that delays packets, which
   manages about 2,000 packets/s.

@@ -238,4 +238,4 @@ def _describe_system_error(error: BaseException | None) -> str | None:
 
 
 def _print_error(message: str) -> None:
-    click.echo(f"chaos-console: {clean_line(message, 600)}", err=True)
+    click.echo(f"chaos-console: {clean_line(message, 1000)}", err=True)

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from console.boundary import caps
 from console.boundary.text_file import read_file
 from console.boundary.toml_text import decode_toml
-from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
+from console.faults.scratch.host import ProgressListener
+from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import ScratchRecord, check_records, find_running_record, read_record
 from console.model.data_folder import keep_owner
 from console.model.exit_codes import ExitCode
@@ -99,6 +100,7 @@ def request_own_lab(
 @contextlib.asynccontextmanager
 async def open_own_lab(request: ScratchRequest, options: Options) -> AsyncIterator[Options]:
     """Start a scratch lab for a block, and yield the options of a session on it. Raises CommandError."""
+    request = replace(request, needs_host_access=options.application is not None)
     with report_failure("the scratch lab of the run has failed"):
         async with scratch_labs.run_temporary_lab(request, build_progress_printer(err=True)) as record:
             click.echo(f"the scratch lab {describe_lab(record)} is ready", err=True)
@@ -118,7 +120,7 @@ def report_failure(what: str) -> Iterator[None]:
 def build_progress_printer(*, err: bool = False) -> ProgressListener:
     """Return a function that prints a step of a lab's start with the seconds since now."""
     began = time.monotonic()
-    return lambda step: click.echo(f"  {time.monotonic() - began:5.1f} s  {step}", err=err)
+    return lambda step: click.echo(f"  {time.monotonic() - began:5.1f}s  {step}", err=err)
 
 
 def describe_lab(record: ScratchRecord) -> str:

@@ -20,7 +20,9 @@ from msgspec import Struct
 from console.boundary.shapes import read_list, read_mapping
 from console.model.finite_number import parse_int
 from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
+from console.model.lab_sizing import STORE_LIMIT_BYTES, USAGE_KEY, MemoryBudget, build_store_defaults
 from console.model.platform import PlatformError
+from console.model.quantity import parse_size
 from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
 
@@ -49,14 +51,6 @@ _COPIED_SETTINGS = {
     "storage": ("api-version", "enable-ttl", "engine"),
     "security": ("ca-path", "cert-path", "key-path", "cert-allowed-cn", "redact-info-log"),
     "raftstore": ("capacity",),
-}
-# TiKV's defaults are for a store that has its machine to itself.
-_OWN_SETTINGS = {
-    "memory-usage-limit": "800MB",
-    "storage.reserve-space": "0MB",
-    "storage.block-cache.capacity": "128MB",
-    "rocksdb.max-open-files": 256,
-    "raftdb.max-open-files": 256,
 }
 
 
@@ -246,7 +240,9 @@ def _format_config(of_target: Mapping[str, Any], labels: Mapping[str, str]) -> s
     encryption = read_mapping(read_mapping(of_target.get("security")).get("encryption"))
     if encryption.get("data-encryption-method", "plaintext") != "plaintext":
         raise PlatformError("the stores encrypt their data, and the new one would keep it in the clear")
-    settings: dict[str, object] = dict(_OWN_SETTINGS)
+    # TiKV's defaults assume a dedicated host. The target's usage limit is known to fit this one.
+    target_bytes = int(min(parse_size(str(of_target.get(USAGE_KEY))) or 0, STORE_LIMIT_BYTES))
+    settings = build_store_defaults({}, MemoryBudget(host_bytes=target_bytes))
     for section, names in _COPIED_SETTINGS.items():
         values = read_mapping(of_target.get(section))
         settings |= {f"{section}.{name}": values[name] for name in names if values.get(name)}

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from .cluster import Cluster, Store
-from .component import SERVER_ROLES, VOTING_ROLES, Role
+from .component import VOTING_ROLES, Role
 from .component_health import (
     MAX_EVENT_DELAY_S,
     Condition,
@@ -17,14 +17,11 @@ from .component_health import (
     list_silent,
 )
 from .consistency import CHECKED_COMPONENT
-from .finite_number import parse_int
 from .health_problems import HealthProblem, find_health_problems
 from .incident import Incident
 from .vocabulary import Symptom
 
 DEFAULT_REPLICAS = 3
-LOADING_WORDS = "the client is loading"
-WORKING_INTERVALS = 2  # in a row; the first one after the loading may still hold its last records
 
 
 class Level(StrEnum):
@@ -35,49 +32,6 @@ class Level(StrEnum):
     ORANGE = "ORANGE"  # clients are served worse than usual, or there are several incidents
     RED = "RED"  # a majority is lost, or the consistency check has found a violation
     BLIND = "BLIND"  # the console cannot observe the cluster
-
-
-def describe_wait(cluster: Cluster) -> str:
-    """Return the first thing that the lab still lacks, with its progress; empty if it is ready."""
-    if not cluster.leader:
-        return "PD is electing its leader"
-    for role in SERVER_ROLES:
-        components = evaluate_components(cluster, role)
-        word = role.plural
-        if (healthy_count := sum(h.well for h in components)) < max(role.traits.votes, len(components)):
-            return f"{healthy_count} of {len(components)} {word} are up" if components else f"no {word} are known yet"
-    return _describe_client(cluster) or _describe_replicas(cluster)
-
-
-def _describe_client(cluster: Cluster) -> str:
-    load = cluster.workload
-    is_running = is_load_running(cluster)
-    if not is_running:
-        return "" if is_running is None else "the client does not run"
-    if load.counters.count is None:
-        return "the client has not reported an operation yet"
-    if load.finished or load.counters.is_loading:
-        total = load.properties.get("recordcount", "")
-        of = f" of {total_count:,}" if (total_count := parse_int(total)) else ""
-        return f"{LOADING_WORDS}: {load.counters.count:,}{of} records"
-    latest = load.intervals[-WORKING_INTERVALS:]
-    is_working = len(latest) == WORKING_INTERVALS and all(i.count and not i.errors for i in latest)
-    return "" if is_working else "the client has loaded, and is beginning to work"
-
-
-def _describe_replicas(cluster: Cluster) -> str:
-    """Count the replicas themselves: PD's checks notice a region that lacks one only with its next report."""
-    regions = cluster.regions
-    stores = [s.pd for s in cluster.stores.values() if s.pd is not None and not s.pd.engine]
-    if not regions.total:
-        return "PD has not counted the regions yet"
-    replicas = cluster.config.get("replicate", {}).get("max-replicas")
-    wanted_replicas = regions.total * min(replicas if isinstance(replicas, int) else DEFAULT_REPLICAS, len(stores))
-    present = sum(store.regions or 0 for store in stores) - regions.counts.get("pending-peer", 0)
-    if present < wanted_replicas:
-        return f"the regions have {present:,} of {wanted_replicas:,} replicas"
-    is_promoting = any("promote" in operator for operator in cluster.operators)
-    return "new replicas are becoming voters" if is_promoting or regions.leaderless else ""
 
 
 STALLED_INTERVALS = 3  # intervals in a row without an operation

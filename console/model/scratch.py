@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults
 from .text import clean_line
 
 DEFAULT_STORES = 3
@@ -36,23 +37,6 @@ CONFIG_OPTIONS = {"tikv": "--config", "pd": "--pd-config"}
 _OWN_TOP_KEYS = {
     "tikv": {"storage", "raftstore", "rocksdb", "raftdb", "raft-engine", "readpool", "server", "coprocessor"},
     "pd": {"schedule", "replication", "pd-server", "dashboard", "client-urls", "peer-urls", "initial-cluster", "lease"},
-}
-# The defaults fit three stores and three members into two cores and a few gigabytes.
-_STORE_DEFAULTS: Mapping[str, object] = {
-    "memory-usage-limit": "1500MB",
-    "storage.reserve-space": "0MB",
-    "storage.reserve-raft-space": "0MB",
-    "storage.block-cache.capacity": "128MB",
-    "rocksdb.max-open-files": 256,
-    "raftdb.max-open-files": 256,
-}
-_MEMBER_DEFAULTS: Mapping[str, object] = {
-    # PD would merge the lab's empty regions into one.
-    "schedule.max-merge-region-size": 0,
-    "schedule.max-merge-region-keys": 0,
-    # The disk is shared with everything else on the machine, and PD gives a store on a full one no replica.
-    "schedule.low-space-ratio": 0.99,
-    "schedule.high-space-ratio": 0.98,
 }
 
 
@@ -144,11 +128,18 @@ class ScratchSpec(Struct, frozen=True):
         kind = "pd" if server in MEMBER_NAMES else "tikv"
         return {s.key: s.value for servers in (kind, server) for s in parsed_settings if s.servers == servers}
 
-    def format_config(self, server: str) -> str:
-        """Return the configuration file of one server."""
-        defaults = _STORE_DEFAULTS
+    def list_defaults(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> dict[str, object]:
+        """Return the lab's values for the keys that the user has not set."""
+        chosen = self.list_chosen(server)
         if server in MEMBER_NAMES:
-            defaults = {**_MEMBER_DEFAULTS, "replication.max-replicas": self.replicas}
+            defaults = build_member_defaults(chosen, self.replicas)
+        else:
+            defaults = build_store_defaults(chosen, budget)
+        return {key: value for key, value in defaults.items() if key not in chosen}
+
+    def format_config(self, server: str, budget: MemoryBudget = DEFAULT_BUDGET) -> str:
+        """Return the config file of one server."""
+        defaults = self.list_defaults(server, budget)
         # PD reads no dotted keys, so each table gets a heading.
         lines_by_table: dict[str, list[str]] = {"": []}
         for dotted_key, value in {**defaults, **self.list_chosen(server)}.items():

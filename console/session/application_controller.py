@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -24,7 +23,8 @@ if TYPE_CHECKING:
 NOT_READY = "APP_NOT_READY"
 READY_TIMEOUT_S = 60.0
 PD_TIMEOUT_S = 20.0
-LOOKUP_TIMEOUT_S = 3.0
+CONNECT_TIMEOUT_S = 3.0
+MAX_TRIED_STORES = 3
 _PROBES_TASK = "probes of the application"
 
 
@@ -125,8 +125,9 @@ class ApplicationController:
         reason = f"{what} ({state.error})" if state is not None and state.error else what
         if state is not None and state.end:
             reason = f"its process has ended with {state.end}"
-        if address := await self._find_unknown_address():
-            reason += f"; the cluster advertises {address}, a name that this machine does not know"
+        if address := await self._find_unreachable_address():
+            remedy = "run the app in the cluster's network, or use a scratch lab on Linux"
+            reason = f"this host cannot reach the stores at their advertised addresses ({address}); {remedy} ({reason})"
         return NotReadyError(reason, self.list_last_lines())
 
     async def close(self) -> None:
@@ -170,15 +171,22 @@ class ApplicationController:
             raise NotReadyError("PD does not answer, so it was not started")
         return [join_address(*split_address(url)) for _, url in sorted(self._sources.directory.pd_urls.items())]
 
-    async def _find_unknown_address(self) -> str:
-        """Return the address of a store if its name cannot be resolved here, as those of Compose and Kubernetes."""
-        stores = (store.pd for store in self._resources.pipeline.cluster.stores.values() if store.pd is not None)
-        address = next((store.address for store in stores), "")
-        if not address or not self.can_restart or self._resources.embedded:
+    async def _find_unreachable_address(self) -> str:
+        """Return a store address if no store is routable from here, as with Compose names or Docker Desktop."""
+        stores = self._resources.pipeline.cluster.stores.values()
+        addresses = [store.pd.address for store in stores if store.pd is not None][:MAX_TRIED_STORES]
+        if not addresses or not self.can_restart or self._resources.embedded:
             return ""
-        try:
-            async with asyncio.timeout(LOOKUP_TIMEOUT_S):
-                await asyncio.get_running_loop().getaddrinfo(split_address(address)[0], None)
-        except (socket.gaierror, TimeoutError, UnicodeError):
-            return address
-        return ""
+        return "" if any(await asyncio.gather(*map(_is_routable, addresses))) else addresses[0]
+
+
+async def _is_routable(address: str) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(*split_address(address))
+    except ConnectionRefusedError:  # The host responded, so only the store is down.
+        return True
+    except (OSError, ValueError, OverflowError):
+        return False
+    writer.close()
+    return True

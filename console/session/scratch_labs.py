@@ -16,7 +16,8 @@ from collections.abc import AsyncIterator
 from msgspec import to_builtins
 
 from console.faults.scratch import lifecycle
-from console.faults.scratch.lifecycle import ProgressListener, ScratchRequest
+from console.faults.scratch.host import ProgressListener
+from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import (
     ScratchRecord,
     create_name,
@@ -43,7 +44,7 @@ async def start_lab(request: ScratchRequest, emit: ProgressListener, timeout_s: 
 
     Raises PlatformError, StorageError and OSError, and leaves nothing then.
     """
-    record = await lifecycle.plan_lab(create_name(), request, is_temporary=False)
+    record = await _prepare_lab(request, emit, timeout_s, is_temporary=False)
     make_lab_folder(record.name)
     try:
         return await _build_first(record, emit, timeout_s)
@@ -59,7 +60,7 @@ async def run_temporary_lab(request: ScratchRequest, emit: ProgressListener) -> 
     Raises PlatformError, StorageError, OSError.
     """
     await remove_abandoned_labs()
-    record = await lifecycle.plan_lab(create_name(), request, is_temporary=True)
+    record = await _prepare_lab(request, emit, lifecycle.READY_TIMEOUT_S, is_temporary=True)
     with open(make_lab_folder(record.name) / OWNER_FILE, "wb") as owner:  # noqa: ASYNC230 - an empty file
         try_lock(owner.fileno())
         remover = _spawn_remover(record.name)
@@ -71,9 +72,18 @@ async def run_temporary_lab(request: ScratchRequest, emit: ProgressListener) -> 
             remover.wait()
 
 
+async def _prepare_lab(
+    request: ScratchRequest, emit: ProgressListener, timeout_s: float, *, is_temporary: bool
+) -> ScratchRecord:
+    record = await lifecycle.plan_lab(create_name(), request, is_temporary=is_temporary)
+    host = lifecycle.get_host(record)
+    if request.needs_host_access:
+        await host.check_host_access(record)
+    await host.prepare(record, emit, timeout_s)
+    return record
+
+
 async def _build_first(record: ScratchRecord, emit: ProgressListener, timeout_s: float) -> ScratchRecord:
-    for warning in lifecycle.get_host(record).list_warnings():
-        emit(f"warning: {warning}")
     write_record(record)  # Only a lab that has a record is ever removed.
     await _audit(
         "scratch-up", record.name, platform=record.platform, programs=record.programs, **to_builtins(record.spec)

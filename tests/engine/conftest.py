@@ -120,6 +120,7 @@ def shipped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shipped]:
         shell = cluster.create_shell(home)
         started = asyncio.run(shell.run("up", "--project", cluster.project))
         assert started.code == 0, started.out + started.err
+        assert "not balanced" not in started.out
         yield cluster
         ended = asyncio.run(shell.run("down", "--volumes", "--project", cluster.project))
         assert (ended.code, cluster.list_remains()) == (0, ""), ended.out + ended.err

@@ -15,6 +15,7 @@ from console.faults.scratch import lifecycle
 from console.faults.scratch.evidence import read_destroyed_logs
 from console.faults.scratch.kinds import DESTRUCTIVE_KINDS
 from console.faults.scratch.record import read_record
+from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.docker.faults.network import Partition
 from console.platforms.docker.lab import DockerLab
@@ -29,6 +30,7 @@ from .test_crash_log import run_docker
 pytestmark = pytest.mark.thorough
 
 SERVER = b"""#!/bin/sh
+case $CONFIG in *leak*) exec dd if=/dev/zero of=/dev/null bs=400M count=1;; esac
 cd "$DATA"; [ -d snap ] || { mkdir snap raft-engine; seq 5000 >raft-engine/1.raftlog; }
 seq 5000 | cmp -s - raft-engine/1.raftlog || echo the log is damaged
 exec sleep 600"""
@@ -48,6 +50,7 @@ def image(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     run_docker("import", "-", name, given=packed.getvalue())
     for variable, value in (("PD_IMAGE", name), ("TIKV_IMAGE", name), ("DOCKER_HOST", ENGINE_URL)):
         monkeypatch.setenv(variable, value)
+    monkeypatch.setattr("console.platforms.docker.scratch_host.provide_helper", be_ready)
     yield name
     run_docker("rmi", name)  # It fails while a container is left.
 
@@ -101,3 +104,10 @@ async def test_each_destructive_fault_works_and_leaves_nothing(image: str, monke
         await scratch_labs.remove_lab(record.name)
     assert volume not in run_docker("volume", "ls")
     assert record.name not in run_docker("network", "ls") + run_docker("ps", "-a")
+
+
+async def test_an_oom_kill_during_startup_is_reported_with_the_fix(image: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TIKV_MEMORY", "256m")
+    request = lifecycle.ScratchRequest(ScratchSpec(1, settings=("leak=true",)), "docker")
+    with pytest.raises(PlatformError, match=r"tikv0 failed to start \(exit code 137, .*256 MiB: raise TIKV_MEMORY"):
+        await scratch_labs.start_lab(request, print, 600)

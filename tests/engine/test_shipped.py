@@ -23,7 +23,7 @@ def another() -> Iterator[Shipped]:
         pytest.skip(why)
     lab = Shipped(ENGINE_URL)
     try:
-        lab.make_image()
+        lab.prepare()
         yield lab
     finally:
         lab.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
-from console.model.cluster_level import describe_wait
+from console.model.lab_readiness import LabStage, find_wait
 from console.model.observation import Observation
 
 from ..detect.builders import Stream
@@ -23,14 +23,18 @@ def count_regions(cluster: Cluster, count: int) -> Cluster:
 
 
 def test_readiness_names_the_pending_step() -> None:
-    assert describe_wait(Cluster()) == "PD is electing its leader"
+    assert find_wait(Cluster()).stage is LabStage.PD_LEADER
     stream = Stream()
     stream.broken["ycsb", "line"] = None
     started = fold_all(stream.run(0, 12))
-    assert describe_wait(started) == "the client has not reported an operation yet"
-    assert describe_wait(report(started, "INSERT", 900, 1800, 2700)) == "the client is loading: 2,700 records"
-    assert describe_wait(report(started, "READ", 50, 50, 50)) == "the client has loaded, and is beginning to work"
+    assert find_wait(started).stage is LabStage.CLIENT
+    assert find_wait(report(started, "INSERT", 900, 1800, 2700)) == (
+        LabStage.LOADING,
+        "Loading data: 2,700 records",
+        2700,
+    )
+    assert find_wait(report(started, "READ", 50, 50, 50)).stage is LabStage.WARM_UP
     working = report(started, "READ", 50, 100, 150, 200)
-    assert describe_wait(working) == "PD has not counted the regions yet"
-    assert describe_wait(count_regions(working, 14)) == "the regions have 36 of 42 replicas"
-    assert describe_wait(count_regions(working, 12)) == ""
+    assert find_wait(working).text == "Waiting for region heartbeats"
+    assert find_wait(count_regions(working, 14)) == (LabStage.REPLICAS, "Waiting for replicas: 36/42", 36)
+    assert find_wait(count_regions(working, 12)) is None

@@ -5,6 +5,7 @@ A store knows the settings below `raftstore`. It ends at its start if its log of
 """
 
 import json
+import os
 import sys
 import tomllib
 from pathlib import Path
@@ -15,6 +16,7 @@ DATA = Path(standin.FLAGS.get("--data-dir", "."))
 REGIONS_FILE = DATA.parent / "pd0" / "regions.json"
 RAFT_LOG = bytes(range(256)) * 100
 STORE_KEYS = {"raftstore"}
+UNLISTED_KEYS = {"log-level", "memory-usage-limit", "storage", "rocksdb", "raftdb"}  # valid, but not in /config
 
 
 def read_config():
@@ -78,8 +80,10 @@ def open_store():
         log.parent.mkdir()
         log.write_bytes(RAFT_LOG)
         (DATA / "snap").mkdir()
-    if read_config().get("refuse"):
-        sys.exit("invalid configuration: refuse")
+    if reason := read_config().get("refuse"):
+        sys.exit(f"invalid configuration: {reason}")
+    if read_config().get("killed"):
+        os.kill(os.getpid(), 9)
     if log.read_bytes() != RAFT_LOG:
         standin.write_log('[2026/01/01 00:00:00.000 +00:00] [FATAL] [lib.rs:1] ["the log is damaged"]')
         sys.exit(1)
@@ -87,6 +91,11 @@ def open_store():
 
 if "--version" in standin.FLAGS:
     print("TiKV\nRelease Version:   8.5.7")
+    sys.exit()
+if "--config-check" in sys.argv:
+    if unknown := read_config().keys() - STORE_KEYS - UNLISTED_KEYS:
+        sys.exit(f"unknown configuration options: {', '.join(unknown)}")
+    print("config check successful")
     sys.exit()
 if standin.PROGRAM == "tikv-server":
     open_store()

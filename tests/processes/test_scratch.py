@@ -36,6 +36,7 @@ from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.processes.scratch_host import ProcessScratchHost, build_command, get_data_folder
+from console.platforms.processes.startup_monitor import MONITOR_NAME
 from console.session import scratch_labs
 from console.session.live import Session
 from console.settings import get_state_dir
@@ -96,11 +97,13 @@ def write_file(record: ScratchRecord, name: str) -> Path:
 
 @pytest.mark.thorough
 def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3"]
+    settings = ["--set", "tikv1:raftstore.lease=50s", "--set", "pd:lease=3", "--set", "log-level=info"]
     assert run(["up", "--scratch", "--programs", str(programs), "--stores", "4", "--version", "8.5.7", *settings]) == 0
     record = find_running_record()
     regions = httpx.get(f"{record.pd_urls['pd0']}/pd/api/v1/regions", trust_env=False).json()["regions"]
-    assert {region["leader"]["store_id"] for region in regions} == {1, 2, 3, 4}
+    assert sorted(region["leader"]["store_id"] for region in regions) == [1, 1, 2, 2, 3, 3, 4, 4]
+    assert "(renamed or deprecated): tikv0:log-level\n" in capsys.readouterr().out
+    assert all(MONITOR_NAME not in process.parent().cmdline() for process in list_lab_processes())
     assert [("50s" in (record.folder / f"tikv{n}.toml").read_text()) for n in range(2)] == [False, True]
     assert run(["up", "--scratch", "--programs", str(programs)]) == 3
     capsys.readouterr()
@@ -114,8 +117,14 @@ def test_lab_starts_is_found_and_is_removed(programs: Path, capsys: pytest.Captu
 @pytest.mark.parametrize(
     ("option", "code", "message"),
     [
-        ("--set=tikv0:refuse=true", 6, "tikv0 has ended at its start: invalid configuration: refuse"),
-        pytest.param("--set=raftstor.x=1", 6, "do not know the setting tikv0:raftstor.x", marks=pytest.mark.thorough),
+        (
+            "--set=tikv0:refuse=x",
+            6,
+            "tikv0 failed to start (exit code 1, no OOM kill reported): invalid configuration: x",
+        ),
+        pytest.param("--set=refuse=memory_usage_limit", 6, "is the lab's default", marks=pytest.mark.thorough),
+        pytest.param("--set=killed=true", 6, "tikv0 failed to start (exit code 137", marks=pytest.mark.thorough),
+        pytest.param("--set=raftstor.x=1", 6, "unknown setting tikv0:raftstor.x", marks=pytest.mark.thorough),
         ("--version=7.1.0", 6, "is of 8.5.7, and the lab is to have 7.1.0"),
         ("--set=storage.data-dir=/srv", 2, "chooses its own files"),
         ("--docker", 2, "exclude each other"),
@@ -211,10 +220,12 @@ def test_down_turns_to_no_other_lab_over_a_damaged_record(capsys: pytest.Capture
     assert "lab.json is damaged" in capsys.readouterr().err
 
 
-def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_root_is_warned(monkeypatch: pytest.MonkeyPatch) -> None:
     for uid, warnings in ((0, 1), (1000, 0)):
         monkeypatch.setattr(os, "geteuid", lambda uid=uid: uid)
-        assert len(ProcessScratchHost().list_warnings()) == warnings
+        lines = []
+        await ProcessScratchHost().prepare(ScratchRecord("", "", ScratchSpec(), {}, {}, ""), lines.append, 60)
+        assert sum("run as root" in line for line in lines) == warnings
 
 
 @pytest.mark.thorough

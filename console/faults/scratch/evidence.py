@@ -62,7 +62,7 @@ async def read_lab_files(record: ScratchRecord) -> dict[str, str]:
     versions = [f"{server}: {version}" for server, version in sorted(record.versions.items())]
     files = {"lab.txt": "\n".join([format_up_command(record), *versions, ""])}
     for server in record.spec.server_names:
-        files[f"{server}.toml"] = record.spec.format_config(server)
+        files[f"{server}.toml"] = record.format_config(server)
         files[f"{server}.log"] = await _read_log(get_host(record), record, server)
     return {name: redact_secrets(text) for name, text in files.items()}
 

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import NamedTuple
 
 from console.model.fault import Availability
+from console.model.lab_sizing import MemoryBudget
 from console.model.scratch import ScratchSpec
 from console.observe.instance_facts import InstanceFacts
 
 from ..lab import Lab
 from .record import ScratchRecord
+from .start_failure import ServerExit
+
+ProgressListener = Callable[[str], None]
 
 
 class ScratchPlace(NamedTuple):
@@ -18,6 +23,7 @@ class ScratchPlace(NamedTuple):
 
     address: str  # of the lab on its platform
     programs: dict[str, str]  # the file or the image of `pd` and of `tikv`
+    memory: MemoryBudget
 
 
 class ScratchHost(ABC):
@@ -29,6 +35,18 @@ class ScratchHost(ABC):
 
         Args:
             folder: The programs that the operator has named; empty for the platform's own choice.
+        """
+
+    async def check_host_access(self, record: ScratchRecord) -> None:
+        """Raise PlatformError if a program on this host will not be able to reach the servers."""
+        return
+
+    @abstractmethod
+    async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
+        """Check the available memory, emit warnings, and download what is missing.
+
+        Args:
+            stall_s: A download fails after this long without progress.
         """
 
     @abstractmethod
@@ -44,16 +62,20 @@ class ScratchHost(ABC):
         return
 
     @abstractmethod
-    async def list_ended(self, record: ScratchRecord) -> list[str]:
-        """Return the names of the servers that do not run."""
+    async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
+        """Return the servers that have exited since `start_servers`."""
+
+    async def finish_start(self, record: ScratchRecord) -> None:
+        """Release whatever was only needed to monitor the startup."""
+        return
+
+    @abstractmethod
+    async def run_config_check(self, record: ScratchRecord, server: str) -> str:
+        """Return the output of a running server's binary with `--config-check`."""
 
     @abstractmethod
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         """Return the last lines of a server's log, and then those of its standard error if that is kept apart."""
-
-    def list_warnings(self) -> list[str]:
-        """Return what the operator should know before a new lab starts here."""
-        return []
 
     @abstractmethod
     def format_option(self, record: ScratchRecord) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -11,22 +10,20 @@ from msgspec.structs import replace
 from console.boundary import caps
 from console.model.platform import PlatformError, list_platform_names
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
-from console.model.text import clean_line, join_words
-from console.tikv.address import PD_API
+from console.model.text import clean_line
 from console.tikv.pd_client import PdClient, use_fixed_members
 
 from ..lab import read_loop_time
 from ..platform import load_platform
-from .host import ScratchHost
+from .config_check import check_settings
+from .host import ProgressListener, ScratchHost
 from .links import list_outward_links, remove_tree, resolve_link
-from .readiness import advance_lab, list_unknown_keys, read_versions
+from .readiness import advance_lab, read_versions
 from .record import ScratchRecord, choose_ports, lock_lab, write_record
-from .start_failure import explain_end, find_last_error
+from .start_failure import ServerExit, describe_start_failure, find_last_error
 
 READY_TIMEOUT_S = 240.0
 POLL_S = 0.5
-MAX_NAMED_KEYS = 20
-ProgressListener = Callable[[str], None]
 
 
 class ScratchRequest(Struct, frozen=True):
@@ -35,6 +32,7 @@ class ScratchRequest(Struct, frozen=True):
     spec: ScratchSpec
     platform: str = ""  # empty for the first that has the programs
     programs: str = ""  # the folder of the programs; empty for the platform's own choice
+    needs_host_access: bool = False  # an app on this host will connect to the servers
 
 
 def get_host(record: ScratchRecord) -> ScratchHost:
@@ -59,7 +57,16 @@ async def plan_lab(name: str, request: ScratchRequest, *, is_temporary: bool) ->
             reasons.append(str(error))
         else:
             ports = choose_ports(request.spec)
-            return ScratchRecord(name, platform, request.spec, ports, place.programs, place.address, is_temporary)
+            return ScratchRecord(
+                name=name,
+                platform=platform,
+                spec=request.spec,
+                ports=ports,
+                programs=place.programs,
+                address=place.address,
+                is_temporary=is_temporary,
+                memory=place.memory,
+            )
     raise PlatformError("; ".join(reasons))
 
 
@@ -77,29 +84,42 @@ async def build_lab(
     pd = PdClient(use_fixed_members(record.pd_urls))
     try:
         await _wait_until_ready(record, pd, emit, timeout_s)
-        if unknown := await list_unknown_keys(pd, record.spec, _map_config_urls(record)):
-            named_keys = join_words(unknown[:MAX_NAMED_KEYS])
-            raise PlatformError(f"the servers do not know the setting {named_keys}; correct or remove it")
+        if record.generation == 1:  # A rebuild is a revert, and has the same settings.
+            await check_settings(host, record, pd, emit)
         versions = await read_versions(pd)
     finally:
         await pd.close()
+        await host.finish_start(record)
     return write_record(replace(record, versions=versions, is_ready=True))
 
 
 async def _wait_until_ready(record: ScratchRecord, pd: PdClient, emit: ProgressListener, timeout_s: float) -> None:
     host = get_host(record)
     deadline = read_loop_time() + timeout_s
-    reported_text = ""
+    reported: set[str] = set()
     while missing := await advance_lab(pd, record.spec):
-        if missing != reported_text:
+        if missing not in reported:
             emit(missing)
-            reported_text = missing
-        if ended_servers := await host.list_ended(record):
-            outputs = await host.read_outputs(record, ended_servers[0], caps.LAST_OUTPUT.most_items)
-            raise PlatformError(f"{ended_servers[0]} has ended at its start: {explain_end(outputs)}")
+            reported.add(missing)
+            deadline = read_loop_time() + timeout_s
+        if exits := await host.list_exits(record):
+            raise PlatformError(await _explain_exit(record, max(exits, key=lambda ended: ended.is_oom)))
         if read_loop_time() > deadline:
-            raise PlatformError(f"the lab is not ready after {timeout_s:g} s: {missing}{await _quote_error(record)}")
+            raise PlatformError(f"the lab made no progress for {timeout_s:g}s: {missing}{await _quote_error(record)}")
         await asyncio.sleep(POLL_S)
+
+
+async def _explain_exit(record: ScratchRecord, ended: ServerExit) -> str:
+    outputs = await get_host(record).read_outputs(record, ended.server, caps.LAST_OUTPUT.most_items)
+    failure = describe_start_failure(ended, outputs)
+    defaults = record.spec.list_defaults(ended.server, record.memory)
+    prefix = "pd:" if ended.server in MEMBER_NAMES else ""
+    quoted = failure.replace("_", "-")
+    for key, value in defaults.items():
+        name = key.partition(".")[2] or key  # The servers often leave out the table.
+        if name in quoted:
+            failure += f"; {key}={value} is the lab's default, which --set {prefix}{key}=VALUE overrides"
+    return failure
 
 
 async def _quote_error(record: ScratchRecord) -> str:
@@ -108,14 +128,6 @@ async def _quote_error(record: ScratchRecord) -> str:
         if error := find_last_error(await get_host(record).read_outputs(record, server, caps.LAST_OUTPUT.most_items)):
             return f"; the last error of {server} is {error}"
     return ""
-
-
-def _map_config_urls(record: ScratchRecord) -> dict[str, str]:
-    members = {name: f"{record.pd_urls[name]}{PD_API}/config" for name in MEMBER_NAMES}
-    stores = {
-        name: f"http://127.0.0.1:{record.ports[name].second}/config?full=true" for name in record.spec.store_names
-    }
-    return members | stores
 
 
 async def mark_ending(name: str) -> None:

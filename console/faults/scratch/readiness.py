@@ -1,4 +1,4 @@
-"""Brings a new scratch lab into shape: all replicas in place, and leaders on every store."""
+"""Prepares a new lab: full replication, split regions, and leaders on every store."""
 
 from __future__ import annotations
 
@@ -12,40 +12,51 @@ from console.model.text import clean_line
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
+from console.tikv.ycsb_keys import find_split_keys
 
 REGIONS_PER_STORE = 2
+TYPICAL_RECORDS = 10_000  # a scratch lab has no workload yet when it is split
 SPLIT_DEADLINE_S = 10.0
 _KEY_GROUP_BYTES = 8
-# TiKV still obeys these old names, and shows their values under the new ones.
-_RENAMED_KEYS = ("log-level", "log-format", "log-rotation-timespan", "log-rotation-size")
 
 
 async def advance_lab(pd: PdClient, spec: ScratchSpec) -> str | None:
     """Ask PD for the next step towards a lab that can take a fault. Returns what is still missing, or None."""
     stores = await _list_stores(pd)
     if stores is None:
-        return "PD has no leader, or no store has reached it"
+        return "Waiting for a PD leader and the first store"
     if len(stores) < spec.stores:
-        return f"{len(stores)} of {spec.stores} stores are up"
-    rows = read_list(read_mapping((await pd.request_any("GET", "/regions")).body).get("regions"))
-    regions = [region for row in rows if (region := parse_region(row)) is not None]
+        return f"Waiting for stores: {len(stores)}/{spec.stores} up"
+    rows = await _list_region_rows(pd)
     replicas = await _read_replicas(pd, spec)
-    if not regions or not all(_is_whole(row, replicas) for row in rows):
-        return f"not every region has its {replicas} replicas"
+    if not rows or not all(_is_whole(row, replicas) for row in rows):
+        return "Waiting for regions to replicate"
+    keys = find_split_keys(TYPICAL_RECORDS, REGIONS_PER_STORE * spec.stores)
+    return await advance_layout(pd, [_encode_key(key) for key in keys])
+
+
+async def advance_layout(pd: PdClient, split_keys: Sequence[bytes]) -> str | None:
+    """Request the next split or leader transfer. Returns a progress line, or None once the leaders are spread."""
+    stores = await _list_stores(pd)
+    regions = [region for row in await _list_region_rows(pd) if (region := parse_region(row)) is not None]
+    if not stores or not regions:
+        return "Waiting for region heartbeats"
     starts = {region.start for region in regions}
-    if missing := [key.hex() for key in list_split_keys(spec) if key not in starts]:
+    if missing := [key.hex() for key in split_keys if key not in starts]:
         await pd.request_any("POST", "/regions/split", {"split_keys": missing}, deadline_s=SPLIT_DEADLINE_S)
-        return "the regions are being split"
-    if idle := [store for store in stores if all(region.leader != store for region in regions)]:
-        await _move_leaders(pd, regions, idle)
-        return "not every store leads a region"
+        return "Splitting regions"
+    # An even share needs only leader transfers if every store has every replica. Otherwise PD's balancer competes.
+    is_fully_replicated = all(store in region.peers for region in regions for store in stores)
+    quota = len(regions) // len(stores) if is_fully_replicated else 1
+    leader_counts = Counter(region.leader for region in regions)
+    if underused := [store for store in stores if leader_counts[store] < quota]:
+        await _move_leaders(pd, regions, underused[: len(regions)])
+        return "Balancing leaders"
     return None
 
 
-def list_split_keys(spec: ScratchSpec) -> list[bytes]:
-    """Return the borders of the regions. They divide the keys of go-ycsb, which begin with `user` and a digit."""
-    count = REGIONS_PER_STORE * spec.stores
-    return [_encode_key(b"usertable:user%d" % (100 + 900 * part // count)) for part in range(1, count)]
+async def _list_region_rows(pd: PdClient) -> Sequence[object]:
+    return read_list(read_mapping((await pd.request_any("GET", "/regions")).body).get("regions"))
 
 
 def _encode_key(key: bytes) -> bytes:
@@ -96,34 +107,6 @@ async def _move_leaders(pd: PdClient, regions: Sequence[RegionRoute], idle_store
             follower = next((peer for peer in region.peers if peer != region.leader), region.leader)
             step = {"name": "transfer-peer", "from_store_id": follower}
         await pd.request_any("POST", "/operators", {**step, "region_id": region.id, "to_store_id": store})
-
-
-async def list_unknown_keys(pd: PdClient, spec: ScratchSpec, config_urls: dict[str, str]) -> list[str]:
-    """Return the settings that a server does not show as its own. TiKV and PD ignore a key that they do not know.
-
-    Args:
-        config_urls: The address at which each server shows its configuration.
-    """
-    server_by_key: dict[str, str] = {}
-    for server, url in config_urls.items():
-        chosen_settings = spec.list_chosen(server)
-        response = (
-            await pd.request_member(server, url, "GET", "", deadline_s=SPLIT_DEADLINE_S) if chosen_settings else None
-        )
-        if response is not None and response.ok:
-            for key in chosen_settings:
-                if key not in _RENAMED_KEYS and not _has_key(response.body, key):
-                    server_by_key.setdefault(key, server)
-    return [f"{server}:{key}" for key, server in server_by_key.items()]
-
-
-def _has_key(config: object, key: str) -> bool:
-    for part in key.split("."):
-        table = read_mapping(config)
-        if part not in table:
-            return False
-        config = table[part]
-    return True
 
 
 async def read_versions(pd: PdClient) -> dict[str, str]:

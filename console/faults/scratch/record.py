@@ -18,6 +18,7 @@ import msgspec
 from console.boundary import caps
 from console.boundary.text_file import read_file
 from console.model.data_folder import make_private_folder, refuse_link
+from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.observe.supervised_source import run_meanwhile
@@ -55,6 +56,11 @@ class ScratchRecord(msgspec.Struct, frozen=True):
     is_ending: bool = False  # it is being removed, so no revert makes it anew
     versions: dict[str, str] = {}  # of `pd` and of `tikv`, as PD has told them
     instances: tuple[str, ...] = ()  # the ids that the platform gave to the servers of this generation
+    memory: MemoryBudget = DEFAULT_BUDGET
+
+    def format_config(self, server: str) -> str:
+        """Return the config file of one server."""
+        return self.spec.format_config(server, self.memory)
 
     @property
     def folder(self) -> Path:

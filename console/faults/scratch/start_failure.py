@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from console.boundary import caps
 from console.model.crash import CrashLog
@@ -11,11 +12,34 @@ from console.model.text import clean_line
 from console.tikv.crash_log import find_crash_log, select_last_run
 
 MAX_REASON_LENGTH = 500
+SIGKILL_EXIT_CODE = 137
 _LEVEL = re.compile(r'(?:^\s*|^\[[^]]{0,40}\] |"level":")\[?(TRACE|DEBUG|INFO|WARN|WARNING|ERROR)[]"]')
 _COMPLAINT = re.compile(r"error|invalid|fail|cannot|can't|unable|not found|denied|illegal|killed", re.IGNORECASE)
 _NOTICE = re.compile(r"deprecated configuration|override |note: |<jemalloc>|\s*$")
 # TiKV says this of every file that it cannot parse, also of one that it has not generated.
 _PREAMBLE = re.compile(r"invalid auto generated configuration file .*?\.toml, err ")
+
+
+class ServerExit(NamedTuple):
+    """How a server exited during startup."""
+
+    server: str
+    code: int | None = None  # None if unknown
+    is_oom: bool = False
+    memory_remedy: str = ""  # the fix if it ran out of memory
+
+
+def describe_start_failure(ended: ServerExit, outputs: Sequence[str]) -> str:
+    """Return one line with the exit code, the OOM status, and the fix or the server's own error."""
+    if ended.code is None:
+        return f"{ended.server} failed to start (exit code unknown): {explain_end(outputs)}"
+    status = "OOM-killed" if ended.is_oom else "no OOM kill reported"
+    headline = f"{ended.server} failed to start (exit code {ended.code}, {status})"
+    if ended.is_oom:
+        return f"{headline}; {ended.memory_remedy}"
+    if ended.code == SIGKILL_EXIT_CODE:  # Docker does not always report a host-wide OOM kill.
+        return f"{headline}: it received SIGKILL, often a sign that the host is out of memory; {ended.memory_remedy}"
+    return f"{headline}: {explain_end(outputs)}"
 
 
 def explain_end(outputs: Sequence[str]) -> str:

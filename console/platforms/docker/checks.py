@@ -6,9 +6,12 @@ from typing import Any
 
 from console.faults.platform import DoctorCheck
 from console.model.fault import Availability
+from console.model.lab_sizing import estimate_lab_memory
 from console.model.platform import PlatformError
+from console.model.scratch import DEFAULT_STORES
 from console.settings import Settings
 
+from . import preflight
 from .engine import Engine, EngineEndpoint
 from .engine.compose import ComposeError, find_compose_command
 from .engine.project import ComposeProject
@@ -52,6 +55,7 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
     lines = [
         DoctorCheck(name, True, text),
         DoctorCheck("containers", None, f"{info.get('ContainersRunning')} running of {info.get('Containers')}"),
+        *_check_memory(info),
         *helpers,
     ]
     if abs(lead) > MAX_CLOCK_LEAD_S:
@@ -59,6 +63,17 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
     if endpoint.remote:
         lines.append(DoctorCheck("remote engine", None, "ports published on its loopback cannot be reached from here"))
     return lines
+
+
+def _check_memory(info: dict[str, Any]) -> list[DoctorCheck]:
+    budget = preflight.build_budget(info)
+    if not budget.host_bytes:
+        return []
+    need_bytes = estimate_lab_memory(DEFAULT_STORES)
+    text = preflight.describe_memory_need(budget, need_bytes)
+    if budget.host_bytes >= need_bytes:
+        return [DoctorCheck("lab memory", ok=True, message=text)]
+    return [DoctorCheck("lab memory", ok=False, message=text, remedy=f"for `up`, {preflight.MEMORY_REMEDY}")]
 
 
 async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:

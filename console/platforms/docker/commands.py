@@ -2,11 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import re
-import shlex
-import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -14,33 +9,31 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from console.boundary.shapes import read_mapping
-from console.cli.common import CommandError, Seconds, T, build_options, run_async, start_session
-from console.cli.scratch import build_request, place_options, read_config_file, remove_scratch_labs, start_kept_lab
+from console.cli.common import CommandError, Seconds, T, run_async
+from console.cli.scratch import (
+    build_progress_printer,
+    build_request,
+    place_options,
+    read_config_file,
+    remove_scratch_labs,
+    start_kept_lab,
+)
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import NAME_PATTERN
-from console.model.cluster_level import LOADING_WORDS, describe_wait
-from console.model.component import Role
 from console.model.exit_codes import ExitCode
-from console.model.platform import PlatformError
 from console.model.scratch import DEFAULT_STORES, SETTING_FORM, ScratchSpec
 from console.model.text import clean_line
-from console.session.live import Session
 from console.session.offline_revert import close_removed_lab, revert_labs
-from console.settings import get_state_dir
 from console.storage import StorageError
 
+from .compose_lab import SQL_PROFILE, ComposeLab
 from .engine import Engine, EngineError, find_endpoint
-from .engine.compose import DEFAULT_PROJECT, ComposeError, run_compose
+from .engine.compose import DEFAULT_PROJECT, STALL_TIMEOUT_S, ComposeError, run_compose
 from .engine.project import list_project_containers
 from .faults.helper import HELPER_IMAGE
+from .images import build_helper
 
-SQL_PROFILE = "tidb"
-SQL_SERVICE = "tidb0"
-RAW_SERVICE = "ycsb"
 COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose file
-PROGRESS_PERIOD_S = 5.0
-_FIGURE_PATTERN = re.compile(r"[\d,]")
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
 
 
@@ -94,31 +87,13 @@ def _describe_scratch(
 
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:
+    async def start(engine: Engine) -> None:
+        await engine.read_version()
+        await ComposeLab(engine, project, profiles=profiles, stall_s=timeout_s, emit=build_progress_printer()).start()
 
-    await _request_engine(lambda engine: engine.read_version())
-    has_sql = SQL_PROFILE in profiles
-    project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
-    rows = await _request_engine(lambda engine: list_project_containers(engine, project))
-    services = {read_mapping(row.get("Labels")).get("com.docker.compose.service") for row in rows}
-    if (RAW_SERVICE if has_sql else SQL_SERVICE) in services:
-        existing_data = "go-ycsb's raw data" if has_sql else "TiDB (`--profile tidb`)"
-        remedy = f"run `chaos-console down{project_option}` first, which keeps its data"
-        raise CommandError(
-            f"the lab is up with {existing_data}, and the two kinds of data must not mix; {remedy}", ExitCode.REFUSED
-        )
-    profile_arguments = [word for p in profiles for word in ("--profile", p)]
-    try:
-        build_arguments = ["--build"] if profiles else []  # their configuration may be newer than their images
-        if has_sql:
-            build_arguments += ["--scale", f"{RAW_SERVICE}=0"]
-        async for line in run_compose(
-            project, *profile_arguments, "up", "-d", *build_arguments, console_data=get_state_dir(), has_sql=has_sql
-        ):
-            click.echo(f"  {clean_line(line, 200)}")
-    except ComposeError as error:
-        remedy = f"what was created remains: `chaos-console down --volumes{project_option}` removes it"
-        raise CommandError(f"{error}; {remedy}", ExitCode.UNREACHABLE) from error
-    return await _wait_until_ready(project, timeout_s)
+    await _request_engine(start)
+    click.echo("The lab is ready. Open it with `chaos-console`, or run `chaos-console demo`.")
+    return ExitCode.OK
 
 
 async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
@@ -133,45 +108,6 @@ async def _request_engine(send_request: Callable[[Engine], Awaitable[T]]) -> T:
             await engine.close()
     except EngineError as error:
         raise CommandError(f"no Docker engine can be used: {error}", ExitCode.UNREACHABLE) from error
-
-
-async def _wait_until_ready(project: str, timeout_s: float) -> int:
-    """Wait until the lab can take a fault. The time limit begins anew with each step forward of the loading."""
-    session = await start_session(build_options(project=project, read_only=True, record=False))
-    began = progressed_at = time.monotonic()
-    shown_text = ""
-    shown_at = 0.0
-    loaded_count = 0
-    try:
-        while (now := time.monotonic()) - progressed_at < timeout_s:
-            cluster = session.view().cluster
-            if not (wait_text := describe_wait(cluster)):
-                click.echo("the lab is healthy; `chaos-console` opens on it")
-                return ExitCode.OK
-            if wait_text.startswith(LOADING_WORDS) and (count := cluster.workload.counters.count or 0) > loaded_count:
-                loaded_count = count
-                progressed_at = now
-            is_next_step = _FIGURE_PATTERN.sub("", wait_text) != _FIGURE_PATTERN.sub("", shown_text)
-            if is_next_step or (wait_text != shown_text and now - shown_at >= PROGRESS_PERIOD_S):
-                shown_text = wait_text
-                shown_at = now
-                click.echo(f"  {now - began:5.1f} s  {wait_text}")
-            await asyncio.sleep(0.5)
-        remedy = await _explain_client(session) if shown_text.startswith("the client") else ""
-    finally:
-        await session.close("the lab is up")
-    raise CommandError(f"the lab is not healthy after {now - began:.0f} s: {shown_text}{remedy}", ExitCode.NOT_RUN)
-
-
-async def _explain_client(session: Session) -> str:
-    """Return the client's last line, and the way to another build of it."""
-    client = next(c for c in session.view().cluster.instances.values() if c.role is Role.LOAD)
-    lines: list[str] = []
-    if (containers := session.resources.plan.instances) is not None:
-        with contextlib.suppress(PlatformError):
-            lines = (await containers.read_log_tail(client.id, 50)).strip().splitlines()
-    last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "nothing")
-    return f"; it said: {clean_line(last, 200)}; YCSB_IMAGE names another build of go-ycsb"
 
 
 @click.command()
@@ -255,14 +191,13 @@ def nettools(docker_host: str | None) -> int:
 
 async def _build_image(host: str | None) -> int:
 
-    folder = Path(__file__).parent / "nettools"
     try:
         engine = Engine(find_endpoint(host))
     except EngineError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE) from error
     try:
         await engine.read_version()
-        await engine.build(str(folder), HELPER_IMAGE, lambda line: click.echo(clean_line(line, 300)))
+        await build_helper(engine, build_progress_printer(), STALL_TIMEOUT_S)
     except EngineError as error:
         raise CommandError(str(error), ExitCode.UNREACHABLE if error.retryable else ExitCode.NOT_RUN) from error
     finally:

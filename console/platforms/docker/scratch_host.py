@@ -14,25 +14,30 @@ from msgspec.structs import replace
 
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
-from console.faults.scratch.host import ScratchHost, ScratchPlace
+from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
+from console.faults.scratch.start_failure import ServerExit
+from console.model.finite_number import parse_int
+from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 
+from . import preflight
 from .engine import Engine, EngineError, find_endpoint
 from .engine.facts import PROJECT_LABEL, SERVICE_LABEL
 from .engine.project import inspect_container
 from .faults.helper import HelperSpec, run_once
 from .fixed_addresses import provide_network
+from .images import provide_helper, pull_missing
 from .lab import ADDRESS_LABEL, DockerLab
 
 LOG = logging.getLogger(__name__)
 DEFAULT_TAG = "v8.5.5"  # as in the shipped lab
 ENGINE_DEADLINE_S = 20.0  # an engine that starts or removes a whole lab is busy
 MEMBER_MEMORY_BYTES = 1 << 30
-STORE_MEMORY_BYTES = 2 << 30
 OPEN_FILES = 20_000
+RESERVED_FILES = 2_000  # in addition to those of RocksDB
 VOLUME = "/data"
 FULL_FOLDER = "/full"
 # The configuration travels in a variable, so that the engine needs no file of this machine.
@@ -56,12 +61,22 @@ class DockerScratchHost(ScratchHost):
             async with _open_engine("") as engine:
                 if not engine.where.url.startswith("unix://"):
                     raise EngineError(f"the ports of a scratch lab are on the loopback, and {engine.where.url} is not")
-                for image in images.values():
-                    if await engine.find_image(image) is None:
-                        await engine.pull(image)
-                return ScratchPlace(engine.where.url, images)
+                budget = preflight.build_budget(await engine.read_info(), preflight.read_store_limit())
+                return ScratchPlace(engine.where.url, images, budget)
         except EngineError as error:
             raise PlatformError(f"Docker cannot run it ({error})") from error
+
+    async def check_host_access(self, record: ScratchRecord) -> None:
+        async with _open_engine(record.address) as engine:
+            preflight.check_host_access(await engine.read_info())
+
+    async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
+        need_bytes = estimate_lab_memory(record.spec.stores)
+        if warning := preflight.check_memory(record.memory, need_bytes, record.programs["tikv"]):
+            emit(warning)
+        async with _open_engine(record.address) as engine:
+            await pull_missing(engine, record.programs.values(), emit, stall_s)
+            await provide_helper(engine, emit, stall_s)
 
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
         async with _open_engine(record.address) as engine:
@@ -83,11 +98,18 @@ class DockerScratchHost(ScratchHost):
         async with _open_engine(record.address) as engine:
             await engine.remove_network(record.name)
 
-    async def list_ended(self, record: ScratchRecord) -> list[str]:
+    async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
         servers = record.spec.server_names
         async with _open_engine(record.address) as engine:
             containers = await asyncio.gather(*(inspect_container(engine, _name_container(record, s)) for s in servers))
-        return [server for server, facts in zip(servers, containers, strict=True) if facts is None or not facts.running]
+        pairs = zip(servers, containers, strict=True)
+        return [preflight.read_exit(server, facts) for server, facts in pairs if facts is None or not facts.running]
+
+    async def run_config_check(self, record: ScratchRecord, server: str) -> str:
+        program = "/pd-server" if server in MEMBER_NAMES else "/tikv-server"
+        command = [program, "--config-check", f"--config={VOLUME}/config.toml", f"--data-dir={VOLUME}/config-check"]
+        async with _open_engine(record.address) as engine:
+            return (await engine.execute(_name_container(record, server), command))[1]
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         async with _open_engine(record.address) as engine:
@@ -204,19 +226,27 @@ def _build_command(server: str, addresses: Mapping[str, str]) -> list[str]:
     ]
 
 
+def _count_open_files(chosen: Mapping[str, object]) -> int:
+    """TiKV exits unless its file limit covers `max-open-files`, twice over with Titan."""
+    configured = sum(parse_int(chosen.get(key)) or 0 for key in OPEN_FILES_KEYS)
+    return max(OPEN_FILES, 2 * configured + RESERVED_FILES)
+
+
 def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict[str, Any]:
     endpoint: dict[str, Any] = {"Aliases": [server]}
     if address:
         endpoint["IPAMConfig"] = {"IPv4Address": address}
     ports = record.ports[server]
     published_ports = {"20160/tcp": ports.client, "20180/tcp": ports.second}
-    memory = STORE_MEMORY_BYTES
+    chosen = record.spec.list_chosen(server)
+    memory = record.memory.compute_store_limit(chosen)
+    open_files = _count_open_files(chosen)
     if server in MEMBER_NAMES:
         published_ports = {"2379/tcp": ports.client}
         memory = MEMBER_MEMORY_BYTES
     return {
         "Entrypoint": ["/bin/sh", "-c", _START, server],
-        "Env": [f"CONFIG={record.spec.format_config(server)}", f"DATA={VOLUME}/{server}"],
+        "Env": [f"CONFIG={record.format_config(server)}", f"DATA={VOLUME}/{server}"],
         "Labels": {PROJECT_LABEL: record.name, SERVICE_LABEL: server, ALLOW_LABEL: "true", ENVIRONMENT_LABEL: "lab"},
         "ExposedPorts": {port: {} for port in published_ports},
         "Volumes": {VOLUME: {}},
@@ -229,7 +259,7 @@ def _build_body(record: ScratchRecord, server: str, address: str | None) -> dict
             },
             "Memory": memory,
             "MemorySwap": memory,
-            "Ulimits": [{"Name": "nofile", "Soft": OPEN_FILES, "Hard": OPEN_FILES}],
+            "Ulimits": [{"Name": "nofile", "Soft": open_files, "Hard": open_files}],
             "Tmpfs": {FULL_FOLDER: "size=4k"},
             "RestartPolicy": {"Name": "no"},
         },

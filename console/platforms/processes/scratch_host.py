@@ -12,21 +12,26 @@ import shlex
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import psutil
 
 from console.faults.lab import Lab
-from console.faults.scratch.host import ScratchHost, ScratchPlace
+from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.links import list_outward_links, remove_tree, resolve_link
 from console.faults.scratch.record import ScratchRecord
+from console.faults.scratch.start_failure import ServerExit
 from console.model.component import natural_sort_key
 from console.model.fault import Availability
+from console.model.lab_sizing import MemoryBudget, estimate_lab_memory
 from console.model.platform import LOCAL_SCHEME, PlatformError
+from console.model.quantity import format_size
 from console.model.scratch import MEMBER_NAMES, NIGHTLY, VERSION_PATTERN, ScratchSpec
 from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 
+from . import startup_monitor
 from .discovery import KEPT_VARIABLES, LOOPBACK_HOST
 from .lab import MAX_LOG_BYTES
 from .log_files import read_local_end
@@ -36,7 +41,7 @@ from .topology import get_tiup_home
 from .users import User, find_account, get_own_user, run_as
 
 DATA_FOLDER = "data"  # in the lab's folder; it has a folder for each server
-MAX_DATA_SEGMENT_BYTES = 6 << 30  # of one server, which reserves far more than it uses
+RESERVED_DATA_BYTES = 6 << 30  # RLIMIT_DATA also counts thread stacks and arenas that are never touched
 END_POLL_S = 0.05
 MAX_NAMED_VERSIONS = 6
 ROOT_WARNING = (
@@ -46,11 +51,7 @@ ROOT_WARNING = (
 _KINDS = ("pd", "tikv")
 _DATA_OPTION = re.compile(rf"--data-dir=(?P<lab>/.+)/{DATA_FOLDER}/(?P<server>[^/]+)(?:/data)?", re.DOTALL)
 _HOLDER_NAME = "full-folder"
-# The shell ends at once, so that the server is nobody's child and outlives the console.
-# A link in place of one of the server's files is removed, so that nothing is written behind it.
-_START = """set -e; mkdir -p "${1%/*}"; mkdir "$1"; cd "$1"; files=$2
-for file in "$files.toml" "$files.log" "$files.out"; do [ ! -L "$file" ] || rm "$file"; done
-printf %s "$3" >"$files.toml"; shift 3; "$@" >>"$files.out" 2>&1 &"""
+_CHECK_CONFIG = '"$1" --config-check "--config=$2" "--data-dir=$3" 2>&1; rm -rf "$3"'
 # A mount in a namespace of its own needs no root, and ends with the process that holds it. The store reaches it through
 # that process's root folder. The holder names the folder as its data, and so is killed with the lab.
 _TRY_MOUNT = "unshare -Urm mount -t tmpfs -o size=4k tmpfs /tmp"
@@ -70,7 +71,15 @@ class ProcessScratchHost(ScratchHost):
         programs = _find_in_folder(Path(folder)) if folder else _find_in_tiup(spec.tag)
         if folder and spec.version:
             await asyncio.to_thread(_check_version, programs["tikv"], spec)
-        return ScratchPlace(LOCAL_SCHEME + name, programs)
+        return ScratchPlace(LOCAL_SCHEME + name, programs, MemoryBudget(host_bytes=psutil.virtual_memory().total))
+
+    async def prepare(self, record: ScratchRecord, emit: ProgressListener, stall_s: float) -> None:
+        if os.geteuid() == 0:  # TiKV's `Backup` RPC needs no authentication, and writes to any directory.
+            emit(f"warning: {ROOT_WARNING}")
+        need_bytes = estimate_lab_memory(record.spec.stores)
+        if (available := psutil.virtual_memory().available) < need_bytes:
+            need = f"the lab needs about {format_size(need_bytes)} of memory with official TiKV releases"
+            emit(f"warning: {need}, and {format_size(available)} is available; {startup_monitor.MEMORY_REMEDY}")
 
     async def start_servers(self, record: ScratchRecord) -> tuple[str, ...]:
         for server in record.spec.server_names:
@@ -84,9 +93,18 @@ class ProcessScratchHost(ScratchHost):
     async def forget_lab(self, record: ScratchRecord) -> None:
         remove_roster(record.name)
 
-    async def list_ended(self, record: ScratchRecord) -> list[str]:
-        running_processes = set((await asyncio.to_thread(_map_processes, record)).values())
-        return [server for server in record.spec.server_names if server not in running_processes]
+    async def list_exits(self, record: ScratchRecord) -> list[ServerExit]:
+        return await asyncio.to_thread(startup_monitor.list_exits, record, _find_owner(record))
+
+    async def finish_start(self, record: ScratchRecord) -> None:
+        await asyncio.to_thread(lambda: startup_monitor.detach(_map_processes(record)))
+
+    async def run_config_check(self, record: ScratchRecord, server: str) -> str:
+        program = record.programs["pd" if server in MEMBER_NAMES else "tikv"]
+        arguments = [program, f"{record.folder / server}.toml", str(get_data_folder(record, "config-check"))]
+        return await asyncio.to_thread(
+            run_as, _find_owner(record), _CHECK_CONFIG, arguments, environment=_read_kept_variables()
+        )
 
     async def read_outputs(self, record: ScratchRecord, server: str, lines: int) -> list[str]:
         outputs = []
@@ -95,10 +113,6 @@ class ProcessScratchHost(ScratchHost):
             end = await asyncio.to_thread(read_local_end, _find_owner(record), path, 0, MAX_LOG_BYTES)
             outputs.append("".join(end.text.splitlines(keepends=True)[-lines:]) if end else "")
         return outputs
-
-    def list_warnings(self) -> list[str]:
-        """TiKV's call `Backup` needs no login, and writes into any folder."""
-        return [ROOT_WARNING] if os.geteuid() == 0 else []
 
     def format_option(self, record: ScratchRecord) -> str:
         folders = {os.path.dirname(program) for program in record.programs.values()}
@@ -245,15 +259,30 @@ def build_command(record: ScratchRecord, server: str) -> list[str]:
 
 def _start_server(record: ScratchRecord, server: str) -> None:
     data = str(get_data_folder(record, server))
-    arguments = [data, str(record.folder / server), record.spec.format_config(server), *build_command(record, server)]
-    environment = {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
-    run_as(_find_owner(record), _START, arguments, environment=environment, prepare=_limit_memory)
+    arguments = [
+        data,
+        str(record.folder / server),
+        record.format_config(server),
+        shlex.join(build_command(record, server)),
+    ]
+    limit_bytes = record.memory.compute_store_limit(record.spec.list_chosen(server)) + RESERVED_DATA_BYTES
+    run_as(
+        _find_owner(record),
+        startup_monitor.START_SCRIPT,
+        arguments,
+        environment=_read_kept_variables(),
+        prepare=partial(_limit_memory, limit_bytes),
+    )
 
 
-def _limit_memory() -> None:
+def _read_kept_variables() -> dict[str, str]:
+    return {name: os.environ[name] for name in KEPT_VARIABLES if name in os.environ}
+
+
+def _limit_memory(limit_bytes: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY:
-        resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_SEGMENT_BYTES, hard))
+        resource.setrlimit(resource.RLIMIT_DATA, (limit_bytes, hard))
 
 
 def _parse_command(command: Sequence[str]) -> re.Match[str] | None:

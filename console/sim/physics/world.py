@@ -21,10 +21,10 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.store.snapshots import Snapshots
 from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
+from console.tikv.ycsb_keys import find_split_keys
 
 from .kernel.kernel import ClusterSpec
 from .store.numbers import STATUS_PORT, STORE_PORT
-from .store.region import find_split_keys
 
 MAX_PROMPT_STORES = 100  # with more, the figures of the load are updated once a second
 

@@ -48,6 +48,7 @@ class PdOrders:
 
     def __init__(self) -> None:
         self.evicted: list[int] = []
+        self.starts = [""]  # of the regions that `/regions` lists
         self.shuffles: list[str] = []
         self.limited: dict[str, tuple[float, float]] = {}
         self.rates: dict[str, dict[str, float]] = {}
@@ -154,6 +155,11 @@ def _answer_query(path: str) -> Answer:
         lead = _build_member(THIS_MEMBER.leader)
         members = [_build_member(name) for name in MEMBER_NAMES]
         return 200, {"header": {"cluster_id": 7001}, "members": members, "leader": lead, "etcd_leader": lead}
+    if path == "/regions":
+        peers = [{"id": store, "store_id": store} for store in THIS_MEMBER.stores]
+        pairs = enumerate(zip(THIS_MEMBER.reported.starts, led, strict=False), 1)
+        rows = [{"id": n, "start_key": key, "peers": peers, "leader": {"store_id": store}} for n, (key, store) in pairs]
+        return 200, {"count": len(rows), "regions": rows}
     if path.startswith("/regions/check/"):
         return 200, {"count": 0, "regions": []}
     balance = ["balance-leader-scheduler", "balance-region-scheduler", "balance-hot-region-scheduler"]
@@ -221,6 +227,11 @@ def _set_rate(store: str, kind: str, rate: float) -> Answer:
     return 200, "Set store limit successfully."
 
 
+def _split(keys: list[str]) -> Answer:
+    THIS_MEMBER.reported.starts = ["", *keys]
+    return 200, {"processed-percentage": 100}
+
+
 def _add_rule(rule: dict[str, Any]) -> Answer:
     THIS_MEMBER.reported.rules = [r for r in THIS_MEMBER.reported.rules if r["id"] != rule["id"]] + [rule]
     return 200, "Update rule successfully."
@@ -262,6 +273,8 @@ ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
     ("DELETE", r"/schedulers/((?:shuffle|random)-.*)", lambda name, _: _set_shuffle(name, False)),
     ("DELETE", rf"/schedulers/{EVICT_SCHEDULER}-(\d+)", lambda store, _: _stop_eviction(int(store))),
     ("POST", r"/config\?ttlSecond=(\d+)", lambda seconds, body: _set_limits(int(seconds), body)),
+    ("POST", r"/config()", lambda _path, _: (200, "The config is updated.")),
+    ("POST", r"/regions/split()", lambda _, body: _split(body["split_keys"])),
     ("POST", r"/config/rule()", lambda _, rule: _add_rule(rule)),
     ("DELETE", r"/config/rule/[\w-]+/([\w-]+)", lambda name, _: _remove_rule(name)),
     ("POST", r"/store/(\d+)/label", lambda store, labels: _change_labels(store, labels)),

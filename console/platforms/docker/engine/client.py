@@ -36,12 +36,13 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 LOG = logging.getLogger(__name__)
 Query = Mapping[str, str | int]
+StepListener = Callable[[Mapping[str, Any]], None]  # called from another thread
 NO_QUERY: Query = {}
 NO_SAMPLE_STATUSES = (404, 409)  # the container is gone, or does not run
 ONE_SHOT_API = "1.41"
 PROMPT_STATS_API = "1.44"
 SAMPLE_S = 2.0  # an old engine waits for up to two rounds of its collector
-BUILD_TIMEOUT_S = 900.0
+MAX_TRANSFER_S = 24 * 3600.0
 EXECUTE_TIMEOUT_S = 10.0
 EXIT_CODE_TIMEOUT_S = 2.0
 FREEZE_TRIES = 3
@@ -474,17 +475,13 @@ class Engine:
 
         return await self._call(f"exec in {shorten_id(container)}", work, urgent=True, deadline_s=EXECUTE_TIMEOUT_S)
 
-    async def build(self, folder: str, tag: str, say: Callable[[str], None]) -> None:
-        """Build an image on the engine from a folder on this machine. `say` is called from another thread."""
+    async def build(self, folder: str, tag: str, on_step: StepListener) -> None:
+        """Build an image from a local directory. The caller detects a stall from the steps."""
 
         def work(api: docker.APIClient) -> None:
-            for step in api.build(path=folder, tag=tag, rm=True, forcerm=True, decode=True):
-                if text := str(step.get("stream") or "").strip():
-                    say(text)
-                if step.get("error"):
-                    raise EngineError(f"the image {tag} could not be built: {step['error']}")
+            _report_steps(api.build(path=folder, tag=tag, rm=True, forcerm=True, decode=True), on_step)
 
-        await self._call(f"build {tag}", work, deadline_s=BUILD_TIMEOUT_S)
+        await self._call(f"build {tag}", work, deadline_s=MAX_TRANSFER_S)
 
     async def find_image(self, name: str) -> dict[str, Any] | None:
         """Return the response to `GET /images/{name}/json`, or None if the engine does not have the image."""
@@ -495,15 +492,13 @@ class Engine:
                 return None
             raise
 
-    async def pull(self, image: str) -> None:
-        """Download an image."""
+    async def pull(self, image: str, on_step: StepListener) -> None:
+        """Download an image. The caller detects a stall from the steps."""
 
         def work(api: docker.APIClient) -> None:
-            for step in api.pull(image, stream=True, decode=True):
-                if step.get("error"):
-                    raise EngineError(str(step["error"]))
+            _report_steps(api.pull(image, stream=True, decode=True), on_step)
 
-        await self._call(f"pull {image}", work, deadline_s=BUILD_TIMEOUT_S)
+        await self._call(f"pull {image}", work, deadline_s=MAX_TRANSFER_S)
 
     async def create_network(self, name: str, **how: Any) -> None:
         """Create a bridge network, unless one has that name.
@@ -529,6 +524,18 @@ class Engine:
     async def inspect_network(self, name: str) -> dict[str, Any]:
         """Return the response to `GET /networks/{name}`."""
         return await self._read_object(f"network {name}", f"/networks/{quote(name, safe='')}", urgent=True)
+
+
+def _report_steps(steps: Iterator[Mapping[str, Any]], on_step: StepListener) -> None:
+    from urllib3.exceptions import HTTPError
+
+    try:
+        for step in steps:
+            if step.get("error"):
+                raise EngineError(str(step["error"]))
+            on_step(step)
+    except HTTPError as error:  # The SDK reads streams below `requests`, which would wrap this.
+        raise EngineError("the engine closed the connection") from error
 
 
 def _build_path(container: str, operation: str) -> str:

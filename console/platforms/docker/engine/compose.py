@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import re
 import shutil
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple, TypeVar
 
+from console.boundary import caps
+from console.boundary.shapes import read_list, read_mapping
+from console.model.quantity import parse_size
+
+T = TypeVar("T")
 DEFAULT_PROJECT = "chaos-console"
 _ERROR_WORDS = re.compile(r"(?i)error|denied|failed|invalid|no such|cannot|limit")
 _WITHOUT_CAUSE = re.compile(r"\.\.\. error$|^Encountered errors while")
@@ -20,11 +27,20 @@ _ENGINE_PREFIXES = re.compile(
 )
 MAX_TAIL_LINES = 30  # last lines of output that are searched for the cause of a failure
 MAX_CAUSES = 3
+STALL_TIMEOUT_S = 240.0
+STOP_TIMEOUT_S = 10.0
 PACKAGE_FOLDER = Path(__file__).resolve().parents[3]
 
 
 class ComposeError(Exception):
     """Compose cannot be used, or it failed; the message is one line."""
+
+
+class ComposeService(NamedTuple):
+    """A service of the Compose file."""
+
+    image: str  # empty if Compose builds it
+    memory_bytes: int
 
 
 def find_compose_file() -> Path:
@@ -51,14 +67,43 @@ async def find_compose_command() -> list[str]:
     raise ComposeError("neither `docker compose` nor `docker-compose` is installed")
 
 
+async def read_services(project: str, profiles: Sequence[str]) -> dict[str, ComposeService]:
+    """Return the active services as Compose resolves them, including variables from `.env`. Raises ComposeError."""
+    from console.boundary.yaml_text import decode_yaml
+
+    options = [word for profile in profiles for word in ("--profile", profile)]
+    lines = [line async for line in run_compose(project, *options, "config")]
+    # Warnings precede the document.
+    text = "\n".join(itertools.dropwhile(lambda line: line != "services:", lines))
+    try:
+        services = read_mapping(read_mapping(decode_yaml(text, caps.EXPERIMENT_FILE)[0]).get("services"))
+    except ValueError as error:
+        raise ComposeError(f"failed to parse the output of `docker compose config`: {error}") from error
+    active = {}
+    for name, value in services.items():
+        service = read_mapping(value)
+        wanted_by = read_list(service.get("profiles"))
+        if not wanted_by or any(profile in wanted_by for profile in profiles):
+            memory_bytes = int(parse_size(str(service.get("mem_limit"))) or 0)
+            active[name] = ComposeService(str(service.get("image", "")), memory_bytes)
+    if not active:
+        raise ComposeError("`docker compose config` listed no services; install Docker Compose 1.29 or later")
+    return active
+
+
 async def run_compose(
-    project: str, *arguments: str, console_data: Path | None = None, has_sql: bool = False
+    project: str,
+    *arguments: str,
+    variables: Mapping[str, str] | None = None,
+    has_sql: bool = False,
+    stall_s: float = STALL_TIMEOUT_S,
 ) -> AsyncIterator[str]:
     """Run Compose on the shipped file and yield its output line by line. Raises ComposeError if it fails.
 
     Args:
-        console_data: The data folder, whose log the profile `observability` collects.
-        has_sql: On the volumes of the lab with TiDB.
+        variables: Defaults for the file's variables. The environment overrides them.
+        has_sql: Use the volumes of the TiDB lab.
+        stall_s: Fail after this long without output.
     """
     program = await find_compose_command()
     command = [*program, "-f", str(find_compose_file()), "-p", project, *arguments]
@@ -67,39 +112,47 @@ async def run_compose(
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        env=_build_environment(project, console_data) | {"LAB_DATA": "sql-" if has_sql else ""},
+        env=_build_environment(project, variables or {}) | {"LAB_DATA": "sql-" if has_sql else ""},
     )
     assert process.stdout is not None
     tail: list[str] = []
     try:
-        async for raw in process.stdout:
+        while raw := await _wait_at_most(process.stdout.readline(), stall_s):
             line = raw.decode("utf-8", "replace").rstrip()
             if line:
                 tail = [*tail[-MAX_TAIL_LINES + 1 :], line]
                 yield line
-        code = await process.wait()
+        code = await _wait_at_most(process.wait(), stall_s)
+    except TimeoutError as error:
+        raise ComposeError(f"{' '.join(program)} {_find_verb(arguments)} made no progress for {stall_s:g}s") from error
     finally:
         if process.returncode is None:
             process.terminate()
-            await process.wait()
+            try:
+                await _wait_at_most(process.wait(), STOP_TIMEOUT_S)
+            except TimeoutError:
+                process.kill()
     if code != 0:
         raise ComposeError(f"{' '.join(program)} {_find_verb(arguments)} failed ({code}): {_describe_cause(tail)}")
 
 
-def _build_environment(project: str, console_data: Path | None) -> dict[str, str]:
+async def _wait_at_most(work: Awaitable[T], seconds: float) -> T:
+    async with asyncio.timeout(seconds):
+        return await work
+
+
+def _build_environment(project: str, variables: Mapping[str, str]) -> dict[str, str]:
     """Return the environment with the variables that the file needs; existing values stay."""
     known_variables = {
         "OBSERVABILITY": str(PACKAGE_FOLDER / "extras/watch/observability"),
         "COMPOSE_PROJECT_NAME": project,
     }
-    if console_data is not None:
-        known_variables["CONSOLE_DATA"] = str(console_data)
-    return {**known_variables, **os.environ}
+    return {**known_variables, **variables, **os.environ}
 
 
 def _find_verb(arguments: Sequence[str]) -> str:
     """Return the command of the arguments: `up` of `--profile NAME up -d`."""
-    return next((word for word in arguments if word in ("up", "down")), arguments[0])
+    return next((word for word in arguments if word in ("up", "down", "config")), arguments[0])
 
 
 def _describe_cause(tail: Sequence[str]) -> str:

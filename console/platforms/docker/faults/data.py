@@ -23,14 +23,13 @@ from . import second_container
 from .helper import build_helper_name
 
 TWIN_ROLE = "twin"
-STORE_MEMORY_BYTES = 1 << 30
 PD_REFUSAL = "duplicated store address"  # PD's words in the last lines of the refused store's log
 REFUSAL_TIMEOUT_S = 40.0  # a store creates its folders and contacts PD before it is refused
 REFUSAL_POLL_S = 0.25
 COUNTED_STATES = ("Up", "Disconnected", "Down", "Offline")  # states of a store that PD has not given up
 
 
-class TwinUndo(second_container.SecondContainerUndo):
+class TwinUndo(second_container.SecondStoreUndo):
     """The plan of a second store."""
 
     store: int  # PD's id of the first store
@@ -52,10 +51,10 @@ class DuplicateStore(FaultKind[DockerLab, TwinUndo]):
             raise EngineError(f"PD does not report {target.service} as Up: it might accept a second store in its place")
         number = await lab.pd_queries.find_store_id(target.service)
         address = next(str(row["addr"]) for row in await lab.pd_queries.list_stores() if row["id"] == number)
-        return {**await second_container.plan_container(lab, target, spec), "store": number, "address": address}
+        return {**await second_container.plan_store(lab, target, spec), "store": number, "address": address}
 
     async def apply(self, lab: DockerLab, undo: TwinUndo) -> None:
-        await second_container.start_container(lab, undo, TWIN_ROLE, STORE_MEMORY_BYTES)
+        await second_container.start_container(lab, undo, TWIN_ROLE, undo["memory"])
         for _ in range(round(REFUSAL_TIMEOUT_S / REFUSAL_POLL_S)):
             if not await self._is_running(lab, undo):
                 break

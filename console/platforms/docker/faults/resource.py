@@ -28,11 +28,13 @@ from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
 
 from ..lab import DockerLab
+from ..source import reduce_stats
 from . import held_fault, helper
 from .held_fault import HeldFault
 from .helper import HelperUndo
 
 NANO_CPUS_PER_CORE = 1_000_000_000
+MEMORY_MARGINS_MIB = (-32, -16, -8, -4, 0, 4, 16, 64)  # relative to the usage, which includes some page cache
 CPU_PERIOD_US = 100_000  # the kernel's default; this console never changes it, so it is never reverted
 BYTES_PER_MIB = 1 << 20
 
@@ -178,13 +180,27 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
         return {**build_undo(target), "wanted": wanted_bytes, "before": {"Memory": before, "MemorySwap": swap}}
 
     async def apply(self, lab: DockerLab, undo: MemoryUndo) -> None:
-        await lab.engine.update(undo["container"], {"Memory": undo["wanted"], "MemorySwap": undo["wanted"]})
+        """cgroup v2 OOM-kills a process above the new limit. cgroup v1 rejects it, so use the lowest possible."""
+        container = undo["container"]
+        if await _try_memory_limit(lab, container, undo["wanted"]):
+            return
+        sample = (await lab.engine.read_stats([container])).get(container, {})
+        used_bytes = max(undo["wanted"], reduce_stats(sample)["mem"])
+        for margin_mib in MEMORY_MARGINS_MIB:
+            limit = (used_bytes // BYTES_PER_MIB + margin_mib) * BYTES_PER_MIB
+            if limit < undo["before"]["Memory"] and await _try_memory_limit(lab, container, limit):
+                return
+        raise EngineError(
+            f"cgroup v1 rejects a limit near the {used_bytes // BYTES_PER_MIB} MB in use; raise megabytes"
+        )
 
     async def check_effect(self, lab: DockerLab, undo: MemoryUndo) -> str:
         facts = await require_instance(lab, undo)
-        if facts.limits.get("Memory") != undo["wanted"]:
-            raise NoEffectError(f"the memory limit is {facts.limits.get('Memory', 0) // BYTES_PER_MIB} MB")
-        return f"{facts.service} is limited to {undo['wanted'] // BYTES_PER_MIB} MB"
+        limit = facts.limits.get("Memory", 0)
+        if not undo["wanted"] <= limit < undo["before"]["Memory"]:
+            raise NoEffectError(f"the memory limit is {limit // BYTES_PER_MIB} MB")
+        note = "" if limit == undo["wanted"] else ", its current usage: cgroup v1 rejects a lower limit"
+        return f"{facts.service} is limited to {limit // BYTES_PER_MIB} MB{note}"
 
     async def find_end(self, lab: DockerLab, undo: MemoryUndo) -> str:
         return await find_lost_effect(self, lab, undo)
@@ -206,6 +222,17 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
 
     def describe_revert(self, undo: MemoryUndo) -> str:
         return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a start where it was killed"
+
+
+async def _try_memory_limit(lab: DockerLab, container: str, limit: int) -> bool:
+    """Set the limit. Returns False if the kernel cannot reclaim enough memory for it."""
+    try:
+        await lab.engine.update(container, {"Memory": limit, "MemorySwap": limit})
+    except EngineError as error:
+        if "current usage" in str(error) or "resource busy" in str(error):  # runc's two forms of EBUSY
+            return False
+        raise
+    return True
 
 
 class _HelperFault(FaultKind[DockerLab, HelperUndoT]):

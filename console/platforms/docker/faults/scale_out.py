@@ -24,7 +24,6 @@ from console.tikv.crash_log import find_crash_log
 from ..fixed_addresses import find_free_address, find_own_address, list_advertised_ips
 from ..lab import ADDRESS_LABEL, DockerLab
 from . import second_container
-from .data import STORE_MEMORY_BYTES
 from .helper import build_helper_name
 
 STORE_ROLE = "store"
@@ -35,7 +34,7 @@ LOG_LINES = 40
 _PROGRAM_PATTERN = re.compile(r"[\w./-]*tikv-server\b")
 
 
-class ContainerJoinUndo(JoinUndo, second_container.SecondContainerUndo):
+class ContainerJoinUndo(JoinUndo, second_container.SecondStoreUndo):
     """The plan of a store that joins as a container."""
 
     published: NotRequired[dict[str, str]]  # the host's address by port, where the target publishes its own
@@ -54,7 +53,7 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
             raise EngineError("the cluster uses TLS, and no certificate names the new store")
         if len(lab.hosts) > 1:
             raise EngineError("the stores on other engines could not reach a new one by its name")
-        container = await second_container.plan_container(lab, target, spec)
+        container = await second_container.plan_store(lab, target, spec)
         program = _PROGRAM_PATTERN.search(" ".join((*container["entrypoint"], *container["command"])))
         if program is None:
             raise EngineError(f"the command of {target.service} names no tikv-server")
@@ -82,7 +81,7 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         if has_label(undo):
             labels[LABELLED_LABEL] = "true"
         await second_container.start_container(
-            lab, undo, STORE_ROLE, STORE_MEMORY_BYTES, host=host, labels=labels, published=undo.get("published", {})
+            lab, undo, STORE_ROLE, undo["memory"], host=host, labels=labels, published=undo.get("published", {})
         )
 
     async def stop_store(self, lab: DockerLab, undo: ContainerJoinUndo) -> None:
@@ -94,6 +93,8 @@ class ContainerScaleOut(ScaleOut[DockerLab, ContainerJoinUndo]):
         state = await second_container.read_state(lab, undo, STORE_ROLE)
         if state.get("Running"):
             return None
+        if state.get("OOMKilled"):
+            return f"it was OOM-killed (exit code {state.get('ExitCode')}); give the Docker engine more memory"
         log = await lab.engine.read_log_tail(build_helper_name(undo["id"], STORE_ROLE), LOG_LINES)
         words = find_crash_log(log.splitlines())
         return words.summary if words else f"it exited with code {state.get('ExitCode')}"

@@ -10,11 +10,16 @@ from typing import Any
 
 from console.faults.kind import InjectionSpec, MarkedUndo, build_undo
 from console.model.cluster import EMPTY_MAPPING
+from console.model.component import Role
+from console.model.lab_sizing import IDLE_STORE_BYTES, STORE_LIMIT_BYTES, estimate_lab_memory
+from console.model.quantity import format_size
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import EngineError
 from console.tikv.address import is_ip_address
 
 from ..lab import DockerLab
+from ..preflight import MEMORY_REMEDY, build_budget
+from ..source import reduce_stats
 from .helper import EXTRA_LIFETIME_S, build_helper_name, build_labels
 
 _RESOLVER_KEYS = ("ExtraHosts", "Dns", "DnsSearch", "DnsOptions")  # the target may find PD by these alone
@@ -30,6 +35,28 @@ class SecondContainerUndo(MarkedUndo):
     network: str
     resolver: dict[str, list[str]]  # the engine's settings for names
     seconds: float  # for which the container is needed
+
+
+class SecondStoreUndo(SecondContainerUndo):
+    """The plan of a fault that runs an additional store."""
+
+    memory: int  # the limit in bytes
+
+
+async def plan_store(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondStoreUndo:
+    """Plan a store with the target's memory limit.
+
+    Raises EngineError if it does not fit the engine, because the kernel could then kill any of the stores.
+    """
+    container = await plan_container(lab, target, spec)
+    stores = sum(c.role is Role.STORE and c.host == target.host and c.running for c in await lab.list_instances())
+    sample = (await lab.engine.read_stats([target.id])).get(target.id, {})
+    need_bytes = estimate_lab_memory(stores + 1, min(reduce_stats(sample)["mem"], IDLE_STORE_BYTES))
+    total_bytes = build_budget(await lab.engine.read_info()).host_bytes
+    if 0 < total_bytes < need_bytes:
+        need = f"{stores + 1} stores need about {format_size(need_bytes)} of memory"
+        raise EngineError(f"{need}, and the Docker engine has {format_size(total_bytes)}; {MEMORY_REMEDY}")
+    return {**container, "memory": target.limits.get("Memory") or STORE_LIMIT_BYTES}
 
 
 async def plan_container(lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> SecondContainerUndo:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from console.sim.physics.store.raft import Raft
-from console.sim.physics.store.region import build_key
+from console.tikv.ycsb_keys import build_key
 
 BASE_LATENCY_S = 0.95e-3  # duration of an operation of one thread at usual speed, tests/records/ at 8 threads
 

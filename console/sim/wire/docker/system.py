@@ -105,7 +105,7 @@ def build_info(world: World) -> dict[str, Any]:
         "IndexServerAddress": "https://index.docker.io/v1/",
         "RegistryConfig": {"InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": []},
         "NCPU": world.spec.host_cores,
-        "MemTotal": world.spec.host_memory,
+        "MemTotal": max(world.spec.host_memory, 2 * world.spec.stores * world.spec.store_memory),
         "GenericResources": None,
         "DockerRootDir": "/var/lib/docker",
         "HttpProxy": "",

@@ -1,0 +1,74 @@
+"""Finds settings that TiKV or PD would silently ignore."""
+
+from __future__ import annotations
+
+import re
+
+from console.boundary.shapes import read_mapping
+from console.model.platform import PlatformError
+from console.model.scratch import MEMBER_NAMES
+from console.model.text import join_words
+from console.tikv.address import PD_API
+from console.tikv.pd_client import PdClient
+
+from .host import ProgressListener, ScratchHost
+from .record import ScratchRecord
+
+CONFIG_DEADLINE_S = 10.0
+MAX_NAMED_KEYS = 20
+_REJECTED_KEYS = re.compile(r"(?:unknown configuration options|contains undefined item): ([\w.?, -]+)")
+_PARSED = re.compile(r"config check successful|deprecated")  # PD prints its warnings instead of the success line
+
+
+async def check_settings(host: ScratchHost, record: ScratchRecord, pd: PdClient, emit: ProgressListener) -> None:
+    """Raise PlatformError for unknown settings.
+
+    `/config` omits aliases and deprecated keys, so the server's `--config-check` decides about the keys it lacks.
+    """
+    seen: set[tuple[bool, str]] = set()
+    unknown: list[str] = []
+    unlisted: list[str] = []
+    for server in record.spec.server_names:
+        is_member = server in MEMBER_NAMES
+        keys = [key for key in await _list_unlisted_keys(record, pd, server) if (is_member, key) not in seen]
+        output = await host.run_config_check(record, server) if keys else ""
+        for key in keys:
+            seen.add((is_member, key))
+            (unlisted if is_accepted(key, output) else unknown).append(f"{server}:{key}")
+    if unknown:
+        raise PlatformError(f"unknown setting {join_words(unknown[:MAX_NAMED_KEYS])}; correct or remove it")
+    if unlisted:
+        emit(
+            f"note: accepted, but not listed in /config (renamed or deprecated): {', '.join(unlisted[:MAX_NAMED_KEYS])}"
+        )
+
+
+def is_accepted(key: str, output: str) -> bool:
+    """Return whether the output of `--config-check` shows that the server knows a key."""
+    match = _REJECTED_KEYS.search(output)
+    if match is None:
+        return _PARSED.search(output) is not None
+    # TiKV names only the table if the whole table is unknown, and writes `?` for an optional level.
+    rejected = (name.strip().replace(".?", "") for name in match[1].split(","))
+    return not any(f"{key}.".startswith(f"{name}.") for name in rejected)
+
+
+async def _list_unlisted_keys(record: ScratchRecord, pd: PdClient, server: str) -> list[str]:
+    chosen = record.spec.list_chosen(server)
+    if not chosen:
+        return []
+    if server in MEMBER_NAMES:
+        url = f"{record.pd_urls[server]}{PD_API}/config"
+    else:
+        url = f"http://127.0.0.1:{record.ports[server].second}/config?full=true"
+    response = await pd.request_member(server, url, "GET", "", deadline_s=CONFIG_DEADLINE_S)
+    return [key for key in chosen if not _has_key(response.body, key)]
+
+
+def _has_key(config: object, key: str) -> bool:
+    for part in key.split("."):
+        table = read_mapping(config)
+        if part not in table:
+            return False
+        config = table[part]
+    return True

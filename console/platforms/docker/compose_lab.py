@@ -1,0 +1,186 @@
+"""Starts the lab of `docker-compose.yaml`, and prepares it for a first fault."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shlex
+from collections.abc import Mapping
+
+from console.boundary import caps
+from console.boundary.shapes import read_mapping
+from console.cli.common import CommandError, build_options, start_session
+from console.faults.lab import read_loop_time
+from console.faults.scratch.host import ProgressListener
+from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout
+from console.faults.scratch.start_failure import describe_start_failure
+from console.model.component import Role
+from console.model.exit_codes import ExitCode
+from console.model.lab_readiness import LabStage, LabWait, find_wait
+from console.model.lab_sizing import estimate_lab_memory, format_megabytes
+from console.model.platform import PlatformError
+from console.model.text import clean_line
+from console.observe.instance_facts import InstanceFacts
+from console.session.live import Session
+from console.settings import get_state_dir
+from console.tikv.pd_client import PdClient
+from console.tikv.ycsb_keys import find_split_keys
+
+from . import images, preflight
+from .engine import Engine, EngineError
+from .engine.compose import DEFAULT_PROJECT, ComposeError, read_services, run_compose
+from .engine.facts import SERVICE_LABEL
+from .engine.project import ComposeProject, list_project_containers
+from .lab import DockerLab
+
+SQL_PROFILE = "tidb"
+SQL_SERVICE = "tidb0"
+RAW_SERVICE = "ycsb"
+STORE_SERVICE = "tikv0"
+STORES = 3
+YCSB_RECORDS = 20_000  # `recordcount` in the Compose file
+TIDB_BYTES = 512 << 20  # in addition to the workload that it replaces
+LAYOUT_TIMEOUT_S = 60.0
+POLL_S = 0.5
+_CLIENT_STAGES = (LabStage.CLIENT, LabStage.LOADING, LabStage.WARM_UP)
+
+
+class ComposeLab:
+    """One run of `up`: preflight checks, images, containers, readiness and region layout, in that order."""
+
+    def __init__(
+        self, engine: Engine, project: str, *, profiles: tuple[str, ...], stall_s: float, emit: ProgressListener
+    ) -> None:
+        self._engine = engine
+        self._project = project
+        self._profiles = profiles
+        self._stall_s = stall_s
+        self._emit = emit
+        self._has_sql = SQL_PROFILE in profiles
+        self._project_option = "" if project == DEFAULT_PROJECT else f" --project {shlex.quote(project)}"
+        self._cleanup_hint = f"`chaos-console down --volumes{self._project_option}` removes the lab"
+        self._lab = DockerLab("up", ComposeProject(project, [engine]))
+
+    async def start(self) -> None:
+        """Start the lab, and wait until it is ready. Raises CommandError."""
+        try:
+            await self._refuse_mixed_data()
+            await self._create_containers(await self._prepare_engine())
+            await self._wait_until_healthy()
+            await self._spread_regions(self._lab.pd)
+        except (ComposeError, EngineError) as error:
+            raise CommandError(str(error), ExitCode.UNREACHABLE) from error
+        finally:
+            await self._lab.disconnect()
+
+    async def _refuse_mixed_data(self) -> None:
+        rows = await list_project_containers(self._engine, self._project)
+        services = {read_mapping(row.get("Labels")).get(SERVICE_LABEL) for row in rows}
+        if (RAW_SERVICE if self._has_sql else SQL_SERVICE) in services:
+            client = "go-ycsb" if self._has_sql else "TiDB (`--profile tidb`)"
+            remedy = f"run `chaos-console down{self._project_option}` first, which keeps its data"
+            raise CommandError(
+                f"the lab is running with {client}, and raw and SQL data must not mix; {remedy}", ExitCode.REFUSED
+            )
+
+    async def _prepare_engine(self) -> dict[str, str]:
+        """Check the memory, and provide the images. Returns the variables for the Compose file."""
+        default_limit = preflight.read_store_limit()
+        services = await read_services(self._project, self._profiles)
+        store = services[STORE_SERVICE]
+        budget = preflight.build_budget(await self._engine.read_info(), store.memory_bytes or default_limit)
+        need_bytes = estimate_lab_memory(STORES) + (TIDB_BYTES if self._has_sql else 0)
+        try:
+            if warning := preflight.check_memory(budget, need_bytes, store.image):
+                self._emit(warning)
+        except EngineError as error:
+            raise CommandError(str(error), ExitCode.NOT_RUN) from error
+        names = [service.image for service in services.values() if service.image]
+        await images.pull_missing(self._engine, names, self._emit, self._stall_s)
+        await images.provide_helper(self._engine, self._emit, self._stall_s)
+        return {
+            "TIKV_MEMORY_USAGE_LIMIT": format_megabytes(budget.compute_usage_limit({})),
+            "CONSOLE_DATA": str(get_state_dir()),
+        }
+
+    async def _create_containers(self, variables: Mapping[str, str]) -> None:
+        arguments = [word for profile in self._profiles for word in ("--profile", profile)] + ["up", "-d"]
+        if self._profiles:  # their configuration may be newer than their images
+            arguments.append("--build")
+        if self._has_sql:
+            arguments += ["--scale", f"{RAW_SERVICE}=0"]
+        self._emit("Starting containers")
+        shown_at = read_loop_time()
+        try:
+            async for line in run_compose(
+                self._project, *arguments, variables=variables, has_sql=self._has_sql, stall_s=self._stall_s
+            ):
+                if read_loop_time() - shown_at >= images.PROGRESS_PERIOD_S:
+                    shown_at = read_loop_time()
+                    self._emit(clean_line(line.strip(), 200))
+        except ComposeError as error:
+            raise ComposeError(f"{error}; {self._cleanup_hint}") from error
+
+    async def _wait_until_healthy(self) -> None:
+        """Wait for the servers and the workload. The timeout restarts whenever the lab gets further than before."""
+        await self._check_containers()
+        session = await start_session(build_options(project=self._project, read_only=True, record=False))
+        shown: LabWait | None = None
+        furthest = (LabStage.PD_LEADER, 0)
+        shown_at = advanced_at = read_loop_time()
+        try:
+            while wait := find_wait(session.view().cluster):
+                await self._check_containers()
+                now = read_loop_time()
+                if (wait.stage, wait.done) > furthest:
+                    furthest = (wait.stage, wait.done)
+                    advanced_at = now
+                is_due = wait != shown and now - shown_at >= images.PROGRESS_PERIOD_S
+                if shown is None or wait.stage is not shown.stage or is_due:
+                    shown = wait
+                    shown_at = now
+                    self._emit(wait.text)
+                if now - advanced_at >= self._stall_s:
+                    detail = await self._quote_client(session) if wait.stage in _CLIENT_STAGES else ""
+                    message = f"the lab made no progress for {self._stall_s:g}s: {wait.text}{detail}"
+                    raise CommandError(f"{message}; {self._cleanup_hint}", ExitCode.NOT_RUN)
+                await asyncio.sleep(POLL_S)
+        finally:
+            await session.close("the lab is up")
+
+    async def _check_containers(self) -> None:
+        """Raise CommandError if a server or the workload has exited. Nothing in the lab restarts automatically."""
+        rows = await list_project_containers(self._engine, self._project)
+        if all(row.get("State") != "exited" for row in rows):
+            return
+        exited = [c for c in await self._lab.list_instances() if c.state == "exited" and c.role is not Role.OTHER]
+        if exited:
+            raise await self._explain_exit(max(exited, key=lambda container: container.oom))
+
+    async def _explain_exit(self, container: InstanceFacts) -> CommandError:
+        output = await self._engine.read_log_tail(container.id, caps.LAST_OUTPUT.most_items)
+        failure = describe_start_failure(preflight.read_exit(container.service, container), [output])
+        return CommandError(f"{failure}; {self._cleanup_hint}", ExitCode.NOT_RUN)
+
+    async def _quote_client(self, session: Session) -> str:
+        client = next(c for c in session.view().cluster.instances.values() if c.role is Role.LOAD)
+        lines: list[str] = []
+        with contextlib.suppress(PlatformError):
+            lines = (await self._engine.read_log_tail(client.id, 50)).strip().splitlines()
+        last = next((line for line in reversed(lines) if line.startswith("panic")), lines[-1] if lines else "none")
+        return f"; last output: {clean_line(last, 200)}; set YCSB_IMAGE to use another go-ycsb build"
+
+    async def _spread_regions(self, pd: PdClient) -> None:
+        """Give every store a part of the workload. The lab is usable without this, so a failure is a warning."""
+        self._emit("Distributing regions across the stores")
+        # The workload uses RawKV, whose keys all sort before their memcomparable form. So these are not encoded.
+        keys = [] if self._has_sql else find_split_keys(YCSB_RECORDS, REGIONS_PER_STORE * STORES)
+        # Otherwise PD merges the small regions again after an hour.
+        response = await pd.request_any("POST", "/config", {"max-merge-region-size": 0})
+        pending = None if response.ok else response.failure
+        deadline = read_loop_time() + min(self._stall_s, LAYOUT_TIMEOUT_S)
+        while response.ok and (pending := await advance_layout(pd, keys)) and read_loop_time() < deadline:
+            await self._check_containers()
+            await asyncio.sleep(POLL_S)
+        if pending:
+            self._emit(f"warning: leaders are not balanced, so a store fault may not affect clients ({pending})")

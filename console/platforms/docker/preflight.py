@@ -1,0 +1,88 @@
+"""Checks that an engine can run a lab before anything is downloaded, and explains a memory shortage."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from console.boundary.shapes import read_list
+from console.faults.scratch.start_failure import ServerExit
+from console.model.component import Role
+from console.model.finite_number import parse_int
+from console.model.lab_sizing import STORE_LIMIT_BYTES, MemoryBudget
+from console.model.quantity import format_size, parse_size
+from console.model.text import clean_line
+from console.observe.instance_facts import InstanceFacts
+
+from .engine import EngineError
+
+MEMORY_VARIABLE = "TIKV_MEMORY"
+MIN_STORE_BYTES = 256 << 20
+MAX_STORE_BYTES = 1 << 40
+MEMORY_REMEDY = "give Docker more memory, or use a stripped TiKV image (docs/live-labs.md#memory)"
+_LIMIT_VARIABLES = {Role.STORE: MEMORY_VARIABLE, Role.TIDB: "TIDB_MEMORY"}
+_OFFICIAL_IMAGE = re.compile(r"(?:^|/)pingcap/tikv(?:[:@]|$)")
+
+
+def read_store_limit() -> int:
+    """Return the memory limit of a store container. Raises EngineError."""
+    text = os.environ.get(MEMORY_VARIABLE)
+    size = parse_size(text) if text else STORE_LIMIT_BYTES
+    if size is None or not MIN_STORE_BYTES <= size <= MAX_STORE_BYTES:
+        raise EngineError(f"invalid {MEMORY_VARIABLE}={clean_line(text, 40)}: expected a size from 256m to 1024g")
+    return int(size)
+
+
+def build_budget(info: Mapping[str, Any], store_bytes: int = STORE_LIMIT_BYTES) -> MemoryBudget:
+    """Return the memory budget on the engine that returned this `/info`."""
+    return MemoryBudget(store_bytes=store_bytes, host_bytes=parse_int(info.get("MemTotal")) or 0)
+
+
+def describe_memory_need(budget: MemoryBudget, need_bytes: int) -> str:
+    """Return a comparison of the lab's requirement with the engine's memory."""
+    need = f"the lab needs about {format_size(need_bytes)} of memory with official TiKV images"
+    return f"{need}, and the Docker engine has {format_size(budget.host_bytes)}"
+
+
+def check_memory(budget: MemoryBudget, need_bytes: int, image: str) -> str:
+    """Raise EngineError if the official image cannot fit the engine's memory.
+
+    A custom image or a lowered limit may need less, so a shortage then only returns a warning.
+    """
+    if not 0 < budget.host_bytes < need_bytes:
+        return ""
+    shortage = describe_memory_need(budget, need_bytes)
+    if _OFFICIAL_IMAGE.search(image) and budget.store_bytes >= STORE_LIMIT_BYTES:
+        raise EngineError(f"{shortage}; {MEMORY_REMEDY}")
+    return f"warning: {shortage}; continuing with the custom image or memory limit"
+
+
+def check_host_access(info: Mapping[str, Any]) -> None:
+    """Raise EngineError if a program on this host has no route to container IP addresses."""
+    system = str(info.get("OperatingSystem"))
+    if "Docker Desktop" in system:
+        engine = "Docker Desktop"
+    elif "name=rootless" in read_list(info.get("SecurityOptions")):
+        engine = "a rootless engine"
+    elif sys.platform != "linux" and "OrbStack" not in system:
+        engine = "an engine in a virtual machine"
+    else:
+        return
+    raise EngineError(
+        f"an app on this host cannot reach the lab, because {engine} does not route to container addresses; "
+        "run the test on a Linux host or VM, with --programs or a rootful Docker Engine"
+    )
+
+
+def read_exit(server: str, container: InstanceFacts | None) -> ServerExit:
+    """Return how a container exited. Docker does not report whether its limit or the host's memory ran out."""
+    if container is None:
+        return ServerExit(server)
+    variable = _LIMIT_VARIABLES.get(container.role)
+    remedy = f"raise {variable}, {MEMORY_REMEDY}" if variable else MEMORY_REMEDY
+    if limit_bytes := container.limits.get("Memory"):
+        remedy = f"its memory limit is {format_size(limit_bytes)}: {remedy}"
+    return ServerExit(server, container.exit_code, is_oom=container.oom, memory_remedy=remedy)

@@ -1,0 +1,136 @@
+"""Test what precedes and follows the start of a lab: preflight checks, downloads, settings and region layout."""
+
+import asyncio
+import bisect
+import contextlib
+import itertools
+from collections import Counter
+
+import pytest
+
+from console.faults.scratch.config_check import is_accepted
+from console.faults.scratch.lifecycle import ScratchRequest
+from console.model.scratch import ScratchSpec
+from console.platforms.docker import images, preflight, scratch_host
+from console.platforms.docker.compose_lab import YCSB_RECORDS
+from console.platforms.docker.engine import Engine, EngineError, find_endpoint
+from console.platforms.docker.engine.compose import find_compose_file
+from console.session import scratch_labs
+from console.tikv.ycsb_keys import build_key, find_split_keys
+
+MIB = 1 << 20
+
+
+class EmptyEngine(Engine):
+    """An engine without images. A pull reports the given steps, and a build fails."""
+
+    def __init__(self, steps=(), **info):
+        super().__init__(find_endpoint("unix:///nonexistent.sock"))
+        self.steps = steps
+        self.info = info
+        self.pulled = []
+        self.now = 0
+
+    async def read_info(self):
+        return self.info
+
+    async def is_podman(self):
+        return False
+
+    async def find_image(self, name):
+        return None
+
+    async def pull(self, image, on_step):
+        self.pulled.append(image)
+        for step in self.steps:
+            self.now += 1
+            on_step(step)
+            await asyncio.sleep(0)
+
+    async def build(self, folder, tag, on_step):
+        raise EngineError("apk: network unreachable")
+
+
+def downloading(mebibytes):
+    return {"id": "a", "status": "Downloading", "progressDetail": {"current": mebibytes * MIB, "total": 500 * MIB}}
+
+
+async def pull(steps, monkeypatch):
+    engine = EmptyEngine(steps)
+    monkeypatch.setattr(images, "PROGRESS_PERIOD_S", 0)
+    monkeypatch.setattr(images, "read_loop_time", lambda: engine.now)
+    lines = []
+    await images.pull_missing(engine, ["tikv", "tikv"], lines.append, 20)
+    assert engine.pulled == ["tikv"]
+    return lines
+
+
+async def test_a_slow_download_outlasts_the_timeout(monkeypatch):
+    lines = await pull(map(downloading, range(500)), monkeypatch)
+    assert lines[-1].endswith("MiB of 500 MiB")
+
+
+async def test_repeated_events_are_not_progress(monkeypatch):
+    with pytest.raises(EngineError, match=r"no progress for 20s \(7 MiB of 500 MiB\)"):
+        await pull(itertools.repeat(downloading(7), 500), monkeypatch)
+
+
+async def test_a_failed_helper_build_lists_the_missing_faults():
+    lines = []
+    await images.provide_helper(EmptyEngine(), lines.append, 20)
+    assert "network unreachable" in lines[1]
+    faults = set(lines[2].rpartition(": ")[2].split(", "))
+    assert faults >= {"latency", "isolate-peers", "disk-full", "disk-hang", "cpu-stress"}
+    assert faults.isdisjoint({"cpu", "memory", "partition"})
+
+
+@pytest.mark.parametrize(
+    ("info", "message"),
+    [
+        ({"MemTotal": 4096 * MIB}, "needs about 7 GiB .* has 4 GiB; give Docker more memory"),
+        ({"OperatingSystem": "Docker Desktop"}, "Docker Desktop does not route"),
+        ({"SecurityOptions": ["name=rootless"]}, "a rootless engine does not route"),
+    ],
+)
+async def test_an_unsuitable_engine_is_refused_before_any_download(info, message, monkeypatch):
+    engine = EmptyEngine(**info)
+    monkeypatch.setattr(scratch_host, "_open_engine", lambda _: contextlib.nullcontext(engine))
+    request = ScratchRequest(ScratchSpec(version="8.5.5"), "docker", needs_host_access="MemTotal" not in info)
+    with pytest.raises(EngineError, match=message):
+        await scratch_labs.start_lab(request, print, 60)
+    assert engine.pulled == []
+
+
+def test_a_custom_image_on_a_small_engine_is_only_a_warning():
+    budget = preflight.build_budget({"MemTotal": 4096 * MIB})
+    assert preflight.check_memory(budget, 7168 * MIB, "tikv-stripped").startswith("warning:")
+    assert preflight.check_memory(budget, 3072 * MIB, "pingcap/tikv:v8.5.5") == ""
+
+
+@pytest.mark.parametrize("value", ["lots", "4", "-1g", "9" * 400])
+def test_an_invalid_memory_limit_is_refused(value, monkeypatch):
+    monkeypatch.setenv("TIKV_MEMORY", value)
+    with pytest.raises(EngineError, match="invalid TIKV_MEMORY"):
+        preflight.read_store_limit()
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        ("config check successful", True),
+        ("unknown configuration options: raft, raftstore.other", True),
+        ("unknown configuration options: raftstore", False),
+        ("deprecated configuration\nConfig contains undefined item: x, raftstore.key", False),
+        ("Segmentation fault", False),
+    ],
+)
+def test_config_check_decides_about_an_unlisted_key(output, expected):
+    assert is_accepted("raftstore.key", output) is expected
+
+
+def test_split_keys_divide_the_workload_evenly():
+    assert f"recordcount={YCSB_RECORDS}\n" in find_compose_file().read_text()
+    boundaries = find_split_keys(YCSB_RECORDS, 6)
+    counts = Counter(bisect.bisect(boundaries, build_key(n).encode()) for n in range(YCSB_RECORDS))
+    assert sorted(counts) == list(range(6))
+    assert min(counts.values()) > YCSB_RECORDS / 7
