@@ -20,7 +20,8 @@ import time
 import warnings  # noqa: F401 - `os.execvp` needs it, and the user may have no right to read the modules of this Python
 
 GRACE_S = 2.0  # from SIGTERM to SIGKILL
-POLL_S = 0.02
+FIRST_RETRY_S = 0.02  # between two rounds of SIGKILL; it doubles each time
+MAX_RETRY_S = 30.0
 NOT_STARTED = 127
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
@@ -41,7 +42,7 @@ def run_guarded(user: str, command: list[str]) -> int:
     with contextlib.suppress(OSError):  # the program has done it already
         os.setpgid(program, program)
     code = _wait_for_end(program, signals)
-    _end_descendants(program)
+    _end_descendants(program, signals)
     return code
 
 
@@ -80,16 +81,26 @@ def _wait_for_end(program: int, signals: int) -> int:
                 return code if code >= 0 else 128 - code
 
 
-def _end_descendants(program: int) -> None:
-    deadline = time.monotonic() + GRACE_S
+def _end_descendants(program: int, signals: int) -> None:
+    """Return once all descendants have exited. Retries back off, because a process in state D survives SIGKILL."""
     if _has_children():
         _signal_all(program, signal.SIGTERM)
+        _wait_for_children(signals, GRACE_S)
+    retry_s = FIRST_RETRY_S
     while _has_children():
-        time.sleep(POLL_S)
-        if time.monotonic() > deadline:
-            _signal_all(program, signal.SIGKILL)
+        _signal_all(program, signal.SIGKILL)
+        _wait_for_children(signals, retry_s)
+        retry_s = min(2 * retry_s, MAX_RETRY_S)
     if sys.platform != "linux":
         _signal_all(program, signal.SIGKILL)
+
+
+def _wait_for_children(signals: int, timeout_s: float) -> None:
+    """Sleep until the timeout, or until SIGCHLD reports that the last child has exited."""
+    deadline = time.monotonic() + timeout_s
+    while _has_children() and (remaining_s := deadline - time.monotonic()) > 0:
+        if select.select([signals], [], [], remaining_s)[0]:
+            os.read(signals, 4096)
 
 
 def _has_children() -> bool:

@@ -8,15 +8,18 @@ import os
 import pwd
 import signal
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+
+from console.boundary.cpu_budget import CpuBudget
 
 from .output import ProgramOutput
 
 GUARDIAN_FILE = Path(__file__).with_name("guardian.py")
 STOP_DEADLINE_S = 6.0  # more than the guardian's grace period
-PIECE_BYTES = 65_536
-FLOOD_PAUSE_S = 0.05  # after a whole piece, so that a flood of output cannot starve the console
+PIECE_BYTES = 8192
+MAX_OUTPUT_BYTES_PER_S = 1_300_000
+OUTPUT_CPU_SHARE = 0.1  # of one core; many short lines cost more than their size suggests
 
 
 class ProgramError(Exception):
@@ -26,7 +29,8 @@ class ProgramError(Exception):
 class Program:
     """One process of a command, below its guardian. `start_program` makes it."""
 
-    def __init__(self, guardian: asyncio.subprocess.Process) -> None:
+    def __init__(self, guardian: asyncio.subprocess.Process, output_budget: CpuBudget) -> None:
+        self._output_budget = output_budget
         self._guardian = guardian
         self.output = ProgramOutput()
         self._ending = asyncio.create_task(self._read_until_end(), name="output of a program")
@@ -40,22 +44,32 @@ class Program:
         """Wait until it has ended."""
         await asyncio.wait({self._ending})
 
-    async def stop(self) -> None:
-        """End it with all its descendants."""
+    def call_on_exit(self, callback: Callable[[Program], None]) -> None:
+        """Call back once it and all its descendants have exited."""
+        self._ending.add_done_callback(lambda _: callback(self))
+
+    def terminate(self) -> None:
+        """Tell the guardian to kill it with all its descendants."""
         assert self._guardian.stdin is not None
         self._guardian.stdin.close()
+
+    async def stop(self) -> None:
+        """Terminate it and wait a limited time. The guardian stays behind with any process that survives SIGKILL."""
+        self.terminate()
         await asyncio.wait({self._ending}, timeout=STOP_DEADLINE_S)
-        self._ending.cancel()
 
     async def _read_until_end(self) -> None:
         assert self._guardian.stdout is not None
         while piece := await self._guardian.stdout.read(PIECE_BYTES):
-            self.output.add_bytes(piece)
-            await asyncio.sleep(FLOOD_PAUSE_S * len(piece) / PIECE_BYTES)
+            async with self._output_budget:
+                self.output.add_bytes(piece)
+            await asyncio.sleep(len(piece) / MAX_OUTPUT_BYTES_PER_S)
         await self._guardian.wait()
 
 
-async def start_program(command: Sequence[str], variables: Mapping[str, str]) -> Program:
+async def start_program(
+    command: Sequence[str], variables: Mapping[str, str], output_budget: CpuBudget | None = None
+) -> Program:
     """Start a command in the working directory, with these variables beside the user's own. Raises ProgramError."""
     user, environment = choose_user(os.environ)
     try:
@@ -69,7 +83,7 @@ async def start_program(command: Sequence[str], variables: Mapping[str, str]) ->
         )
     except (OSError, ValueError) as error:
         raise ProgramError(f"{command[0]} cannot be started: {error}") from error
-    return Program(guardian)
+    return Program(guardian, output_budget or CpuBudget(OUTPUT_CPU_SHARE))
 
 
 def choose_user(environment: Mapping[str, str]) -> tuple[str, dict[str, str]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 import ssl
 from collections.abc import Sequence
@@ -10,8 +11,9 @@ from console.boundary.http_client import HttpError, HttpPool
 from console.model.text import clean_line
 from console.settings import ApplicationSettings
 
+from .checks import CheckRunner
 from .probes import PROBE_DEADLINE_S
-from .program import Program, ProgramError, describe_exit, start_program
+from .program import Program, describe_exit, start_program
 
 PD_VARIABLE = "PD_ENDPOINTS"
 QUOTED_BYTES = 2000  # of an answer; the rest is not read
@@ -22,6 +24,7 @@ class RealApplication:
     """Implements `Application`."""
 
     def __init__(self, settings: ApplicationSettings) -> None:
+        self._checks = CheckRunner()
         self._settings = settings
         self._variables: dict[str, str] = {}
         self._program: Program | None = None
@@ -44,6 +47,10 @@ class RealApplication:
 
     async def stop(self) -> None:
         await self._pool.close()
+        # A hung check may not exit until the app does.
+        await asyncio.gather(self._checks.stop(), self._stop_program())
+
+    async def _stop_program(self) -> None:
         if self._program is not None:
             await self._program.stop()
             self._program = None
@@ -55,7 +62,9 @@ class RealApplication:
         return () if self._program is None else self._program.output.list_last_lines()
 
     async def probe(self) -> str:
-        return await (self._request_url() if self._settings.url else self._run_check())
+        if self._settings.url:
+            return await self._request_url()
+        return await self._checks.run(shlex.split(self._settings.check), self._variables)
 
     async def _request_url(self) -> str:
         """Each probe has a connection of its own, so that none waits behind another. No redirect is followed."""
@@ -80,16 +89,3 @@ class RealApplication:
             return ""
         text = " ".join(body[:QUOTED_BYTES].decode(errors="replace").split())
         return clean_line(f"HTTP {response.status_code} {text}".strip(), QUOTED_LENGTH)
-
-    async def _run_check(self) -> str:
-        try:
-            check = await start_program(shlex.split(self._settings.check), self._variables)
-        except ProgramError as error:
-            return str(error)
-        try:
-            await check.wait()
-        finally:
-            await check.stop()
-        if not check.exit_code:
-            return ""
-        return ": ".join((describe_exit(check.exit_code), *check.output.list_last_lines()[-1:]))

@@ -18,6 +18,7 @@ from .supervised_source import Emit
 BUFFER_S = 0.03  # real seconds; the responses to all requests of one beat arrive within this time
 BEFORE_BEAT_S = 0.003  # at rest, the screen finds the observations processed when it wakes up
 MAX_GROUP = 16  # observations in one turn of the event loop, so that a key is read between two groups
+MAX_WAITING = 2000  # beyond this, a source processes the backlog itself, which slows it down
 KEY_PRIORITY_S = 0.04  # a key and its frame have the event loop for this time
 MAX_KEY_DELAY_S = 0.2  # of an observation, however many keys follow each other
 
@@ -41,6 +42,8 @@ class ObservationBuffer:
     def add(self, obs: Observation) -> None:
         """Add an observation."""
         self._waiting.append(obs)
+        if len(self._waiting) > MAX_WAITING:
+            self._emit(self._waiting.popleft())
         if self._urgency.is_urgent(obs):
             self._emit_group()
         elif self._timer is None or (self._waits_for_rest_beat and not self._is_resting()):

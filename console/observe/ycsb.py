@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Protocol
 
 from console.boundary import caps
+from console.boundary.cpu_budget import CpuBudget
 from console.model.observation import YCSB, Observation
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
@@ -18,14 +19,17 @@ from .supervised_source import HEALTH_REPEAT_S, Emit, HealthReporter, supervise
 TAIL_LINES = 30  # lines read at the start: the last summary is the base for the first difference
 NOT_IMPLEMENTED_STATUS = 501  # of an engine whose log driver keeps nothing
 MAX_ALIKE_PER_S = 5  # similar lines that are passed on per second; the others are only counted
+MAX_SUMMARY_LINES_PER_S = 500
+LOG_CPU_SHARE = 0.25  # of one core
 _NUMBER_PATTERN = re.compile(r"\d+")
 
 
 class LogThinner:
-    """A filter that passes every summary, but only some similar log lines per second, and counts the others."""
+    """A filter that limits summary lines and similar log lines per second, and counts the dropped ones."""
 
     def __init__(self) -> None:
         self._shapes: dict[str, int] = {}
+        self._summary_lines = 0
         self._second = -1
         self._dropped = 0
 
@@ -36,6 +40,7 @@ class LogThinner:
         if int(now) != self._second:
             self._second = int(now)
             self._shapes.clear()
+            self._summary_lines = 0
             if self._dropped:
                 out.append(Observation(now, YCSB, "suppressed", self._dropped))
                 self._dropped = 0
@@ -43,9 +48,13 @@ class LogThinner:
         if parse_rows(text) is None and parse_interval(text) is None and not is_decoration(text):
             shape = _NUMBER_PATTERN.sub("#", text[26:200])
             self._shapes[shape] = self._shapes.get(shape, 0) + 1
-            if self._shapes[shape] > MAX_ALIKE_PER_S or len(self._shapes) > 200:
-                self._dropped += 1
-                return out
+            is_excess = self._shapes[shape] > MAX_ALIKE_PER_S or len(self._shapes) > 200
+        else:
+            self._summary_lines += 1
+            is_excess = self._summary_lines > MAX_SUMMARY_LINES_PER_S
+        if is_excess:
+            self._dropped += 1
+            return out
         return [*out, Observation(now, YCSB, "line", text)]
 
 
@@ -69,6 +78,7 @@ class YcsbSource:
         self._emit = emit
         self._health = HealthReporter("ycsb", emit, clock, 2.0)
         self._thinner = LogThinner()
+        self._budget = CpuBudget(LOG_CPU_SHARE)
 
     async def run(self) -> None:
         """Follow the output until cancelled."""
@@ -81,9 +91,10 @@ class YcsbSource:
             facts = self._load()
         try:
             async for line in self._instances.follow_log(facts.id, TAIL_LINES):
-                for obs in self._thinner.filter_line(self._clock.now(), line):
-                    self._emit(obs)
-                self._health.report_ok()
+                async with self._budget:
+                    for obs in self._thinner.filter_line(self._clock.now(), line):
+                        self._emit(obs)
+                    self._health.report_ok()
         except PlatformError as error:
             if error.status != NOT_IMPLEMENTED_STATUS:
                 raise

@@ -157,7 +157,8 @@ class ApplicationController:
         from console.application.real import RealApplication
 
         if not settings.is_simulated:
-            return RealApplication(settings)
+            # It is reused after a restart, so that its hung checks still count against the limit.
+            return self._application or RealApplication(settings)
         assert self._resources.simulate_application is not None, "the options allow it only with a simulated cluster"
         return self._resources.simulate_application(SimulatedKind(settings.url.removeprefix(SIMULATED_SCHEME)))
 

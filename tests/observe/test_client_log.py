@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.observe import ycsb
+from console.observe.buffer import MAX_WAITING, ObservationBuffer
 from console.observe.clock import Clock
 from console.observe.ycsb import YcsbSource
 
@@ -54,3 +55,37 @@ async def test_log_failure_is_reported_once_and_the_next_container_is_read(monke
         await seen.wait()
     assert logs.requested == ["first", "second"]
     source.cancel()
+
+
+@pytest.mark.parametrize("line", ["region is unavailable", ""])
+async def test_a_log_flood_lets_other_tasks_run(line: str) -> None:
+    lines = iter([line] * 500_000)
+
+    class Flood:
+        async def follow_log(self, container: str, tail: int) -> AsyncIterator[str]:
+            for each in lines:
+                yield each
+
+    source = asyncio.create_task(YcsbSource(Flood(), lambda: build_container("ycsb"), Clock(), lambda _: None).run())
+    await asyncio.sleep(0)
+    source.cancel()
+    await asyncio.wait({source})
+    assert 0 < len(list(lines)) < 500_000
+
+
+def test_a_flood_of_summaries_is_dropped_and_counted() -> None:
+    line = "READ   - Takes(s): 1.0, Count: 9, OPS: 9.0, Avg(us): 1, Min(us): 1, Max(us): 1, 99th(us): 1"
+    thinner = ycsb.LogThinner()
+    assert sum(len(thinner.filter_line(0.5, line)) for _ in range(600)) == ycsb.MAX_SUMMARY_LINES_PER_S
+    assert [observation.data for observation in thinner.filter_line(1.5, line)] == [100, line]
+
+
+async def test_a_flood_leaves_a_bounded_backlog_and_loses_nothing() -> None:
+    flood = [Observation(0.0, "ycsb", "line", str(n)) for n in range(3 * MAX_WAITING)]
+    emitted = list[Observation]()
+    buffer = ObservationBuffer(emitted.append)
+    for observation in flood:
+        buffer.add(observation)
+    assert len(flood) - len(emitted) <= MAX_WAITING
+    buffer.flush()
+    assert emitted == flood

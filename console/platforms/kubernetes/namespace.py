@@ -169,7 +169,7 @@ class KubePods:
 
     async def read_log_tail(self, container: str, lines: int) -> str:
         """Return the last lines of the main container's output."""
-        return "\n".join([line async for line in self._read_log(container, lines, follow=False)])
+        return "\n".join(await self._read_end(container, replace(caps.KUBE_OBJECT, most_items=lines), previous=False))
 
     async def read_last_output(self, ended_instance: InstanceFacts, cap: caps.Cap) -> list[str]:
         """Return the last lines of a process that has ended; none if its pod is gone, which takes them along."""
@@ -196,7 +196,7 @@ class KubePods:
         size = 0
         async for line in self._read_log(uid, cap.most_items, follow=False, previous=previous):
             lines.append(line)
-            size += len(line)
+            size += len(line) + 1
             if size > limit.most_bytes:
                 raise PlatformError(f"the end of the log has more than {limit.size_text}")
         return lines

@@ -1,0 +1,75 @@
+"""Test checks that survive SIGKILL. The cgroup v1 freezer blocks them as a dead FUSE mount would."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from console.application import guardian, program
+from console.application.checks import MAX_CHECKS
+from console.application.real import RealApplication
+from console.settings import ApplicationSettings
+from tests.processes.conftest import wait_until
+
+FREEZER = Path("/sys/fs/cgroup/freezer")
+
+
+@pytest.fixture
+def frozen_group() -> Iterator[Path]:
+    if not os.access(FREEZER, os.W_OK):
+        pytest.skip("it needs root and the cgroup v1 freezer")
+    group = FREEZER / f"chaos-test-{uuid.uuid4().hex}"
+    group.mkdir()
+    (group / "freezer.state").write_text("FROZEN")
+    yield group
+    (group / "freezer.state").write_text("THAWED")
+    wait_until(lambda: not count_processes(group))
+    group.rmdir()
+
+
+def count_processes(group: Path) -> int:
+    return len((group / "cgroup.procs").read_text().split())
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "script", ["echo 0 >{procs}", 'setsid sh -c "echo 0 >{procs}" >/dev/null 2>&1 & wait'], ids=["check", "descendant"]
+)
+async def test_hung_checks_keep_their_slots_until_they_exit(
+    frozen_group: Path, script: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    application = RealApplication(
+        ApplicationSettings(check=f"sh -c '{script.format(procs=frozen_group / 'cgroup.procs')}'")
+    )
+    probes = [asyncio.create_task(application.probe()) for _ in range(MAX_CHECKS)]
+    await asyncio.to_thread(wait_until, lambda: count_processes(frozen_group) == MAX_CHECKS)
+    for probe in probes:
+        probe.cancel()
+    await asyncio.wait(probes)
+    with monkeypatch.context() as patch:
+        patch.setattr(program, "STOP_DEADLINE_S", guardian.GRACE_S)
+        await application.stop()
+    await application.start([])
+
+    assert "10 earlier checks are hung" in await asyncio.wait_for(application.probe(), 30)
+    assert count_processes(frozen_group) == MAX_CHECKS
+
+    (frozen_group / "freezer.state").write_text("THAWED")
+    await application.stop()
+    assert [await application.probe() for _ in range(MAX_CHECKS + 1)] == [""] * (MAX_CHECKS + 1)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux scans /proc")
+def test_cleanup_backs_off_while_a_process_survives(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits, scans = list[float](), list[int]()
+    monkeypatch.setattr(guardian, "_has_children", lambda: sum(waits) < 600)
+    monkeypatch.setattr(guardian, "_wait_for_children", lambda _, seconds: waits.append(seconds))
+    monkeypatch.setattr(guardian, "_signal_all", lambda _, number: scans.append(number))
+    guardian._end_descendants(0, 0)
+    assert 20 < len(scans) < 40
