@@ -27,6 +27,8 @@ from .run_state import RunInterruptedError
 
 DEADLINE_S = 30.0
 START_TIMEOUT_S = 60.0  # for importing the library and the modules that the file names
+KILL_TIMEOUT_S = 2.0  # a process that is blocked on a dead mount survives SIGKILL
+MAX_STDERR_BYTES_PER_S = 10_000_000
 CHILD_MODULE = f"{__package__}.chaoslib_child"
 _MAX_ANSWER_BYTES = 1 << 26
 
@@ -142,9 +144,9 @@ class ToolkitProcess:
         assert process.stdin is not None, "it was started with a pipe"
         try:
             process.stdin.write(json.dumps({"id": number, **question}, default=str).encode() + b"\n")
-            with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_responses` reports
-                await process.stdin.drain()
             async with asyncio.timeout(seconds + 5):  # the library enforces the activity's own deadline
+                with contextlib.suppress(ConnectionError):  # the process has ended, which `_read_responses` reports
+                    await process.stdin.drain()
                 reply: Mapping[str, Any] = await answer
         except TimeoutError as error:
             await self._end_process("another activity did not end, so the process was killed")
@@ -197,6 +199,7 @@ class ToolkitProcess:
         while chunk := await process.stderr.read(1 << 16):
             words = chunk.decode(errors="replace").strip().rpartition("\n")[2]
             self._last_error_line = words or self._last_error_line
+            await asyncio.sleep(len(chunk) / MAX_STDERR_BYTES_PER_S)
 
     def _fail_all(self, reason: str) -> None:
         for future in self._pending_requests.values():
@@ -213,7 +216,9 @@ class ToolkitProcess:
             return
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
-        await process.wait()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(KILL_TIMEOUT_S):
+                await process.wait()
         for task in self._reader_tasks:
             task.cancel()
         await asyncio.gather(*self._reader_tasks, return_exceptions=True)

@@ -29,6 +29,7 @@ from .runtime_block import get_pauses, is_dry
 POLL_S = 1.0
 MAX_WARM_UP_S = 40.0  # a client may print only every 10 s, and a rate needs two lines
 MAX_SETTLING_S = 120.0  # that a baseline waits for a steady rate, beyond its own length
+ABORT_GRACE_S = 1.0  # real time for an aborted method to end before its faults are reverted anyway
 CALM_SAMPLES = 3  # consecutive steady samples that count as recovered
 MONITORING_METRIC = "stale"  # the only metric that measures the console and not the cluster
 DEFAULT_ABORT_CONDITIONS = (f"{MONITORING_METRIC} > 20 s",)
@@ -308,12 +309,21 @@ class Execution:
         if peaks and not await self._calibrate():
             return
         probe_task = asyncio.create_task(self._file.evaluate_repeatedly()) if experiment.runtime.asks_during else None
+        abort_task = asyncio.create_task(self._revert_when_stopped(), name="revert on abort")
         try:
             await self._run_method()
         finally:
+            abort_task.cancel()  # a revert that it has begun continues, and the final revert joins it
             if probe_task is not None:
                 probe_task.cancel()
                 await asyncio.gather(probe_task, return_exceptions=True)
+
+    async def _revert_when_stopped(self) -> None:
+        """Revert after an abort, even while a slow activity or control keeps the method from ending."""
+        await self._stop.wait()
+        await asyncio.sleep(ABORT_GRACE_S)
+        if self.state.injections:
+            await self._revert()
 
     async def _run_method(self) -> None:
         """Run all steps with their controls, then wait for the rest of the fault's duration."""
@@ -458,10 +468,11 @@ class Execution:
         if not state.injections and state.began is None and not partly_applied:
             return False
         reason = state.describe_end()
-        self._add_mark("putting back", f"{pluralize(len(state.injections), 'injection')}: {reason}")
-        explanations = (self._context.find_diagnosis(i.id) for i in self.state.incidents.values())
-        self.state.explanations = [e for e in explanations if e is not None]
-        self.state.revert_began = self._context.now()
+        if state.revert_began is None:
+            self._add_mark("putting back", f"{pluralize(len(state.injections), 'injection')}: {reason}")
+            explanations = (self._context.find_diagnosis(i.id) for i in state.incidents.values())
+            state.explanations = [e for e in explanations if e is not None]
+            state.revert_began = self._context.now()
         self.state.reverts = await self._context.revert(reason)
         return True
 

@@ -495,3 +495,26 @@ async def test_a_step_reverts_one_kind_and_leaves_the_others() -> None:
     method[2] = build_action("return", "revert", {"kind": "kil"})
     (problem,) = check_experiment(ExperimentDocument("x.yaml", {**build_experiment().raw, "method": method}))
     assert "the kind of fault to revert" in str(problem)
+
+
+@pytest.mark.thorough
+async def test_an_abort_reverts_while_a_control_hangs() -> None:
+    is_reverted = asyncio.Event()
+
+    class HangingWorld(FakeWorld):
+        async def apply_controls(self, *_: object, **__: object) -> None:
+            if self.hurt:
+                await is_reverted.wait()
+
+        async def sleep(self, seconds: float) -> None:
+            await super().sleep(seconds)
+            await asyncio.sleep(0.01 if self.hurt else 0)
+
+        async def revert(self, reason: str, kind: str = "") -> tuple[Revert, ...]:
+            is_reverted.set()
+            return await super().revert(reason, kind)
+
+    experiment = build_experiment(abort_if=["throughput < 50%"])
+    run = await asyncio.wait_for(run_experiment(HangingWorld(loss=0.9), experiment), 60)
+    assert [mark.what for mark in run.marks][1:5] == ["injected", "aborted", "putting back", "put back"]
+    assert run.rollback is Outcome.COMPLETE
