@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 import click
 
+from console.boundary.thread_pool import install_thread_pool
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
@@ -303,6 +304,7 @@ def run_async(work: Coroutine[Any, Any, T]) -> T:
 
 
 async def _run_until_signal(work: Coroutine[Any, Any, T]) -> T:
+    install_thread_pool()
     # asyncio handles SIGINT itself: it cancels this coroutine, and main turns the KeyboardInterrupt into 130.
     task = asyncio.ensure_future(work)
     loop = asyncio.get_running_loop()

@@ -82,7 +82,7 @@ class Applier:
             event = InjectionEvent.ENDED_ITSELF if kind.spec.momentary else InjectionEvent.EFFECT_FOUND
             await self._advance_state(injection, event, effect)
         except (PlatformError, StorageError, NoEffectError, TargetGoneError, TimeoutError) as error:
-            reason = error or "the engine did not answer in time"
+            reason = str(error) or f"{self._lab.controller} did not answer in time"
             raise NotAppliedError(f"{injection.kind} on {injection.component}: {reason}") from error
         finally:
             self._registry.forget_ended_call(injection.id)

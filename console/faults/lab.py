@@ -17,7 +17,7 @@ from msgspec import Struct, to_builtins
 from console.model.component import Role
 from console.model.crash import LoggedEnd
 from console.model.observation import PROXY_FORBIDS
-from console.model.platform import PlatformError
+from console.model.platform import PlatformError, load_traits
 from console.observe.instance_facts import MISSING_PERMISSION, InstanceFacts
 from console.observe.instance_source import SourceSink, poll_instances
 from console.settings import Settings
@@ -114,6 +114,11 @@ class Lab(ABC):
     def hosts(self) -> tuple[str, ...]:
         """The hosts on which faults act differently, by name; one without a name where that makes no difference."""
         return ("",)
+
+    @property
+    def controller(self) -> str:
+        """What carries out faults and reverts here, as error messages name it."""
+        return load_traits(self.platform).controller
 
     def at_host(self, host: str) -> Lab:
         """Return the lab as a fault on this host needs it."""

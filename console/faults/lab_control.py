@@ -68,7 +68,8 @@ class Preflights:
                     return NOT_IN_SCRATCH
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
-            return Availability(False, f"{_FAILURE_PREFIX}: {error or 'the engine did not answer in time'}")
+            reason = str(error) or f"{self._lab.controller} did not answer in time"
+            return Availability(False, f"{_FAILURE_PREFIX}: {reason}")
 
 
 @dataclass

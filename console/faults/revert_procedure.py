@@ -14,6 +14,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from console.boundary.revert_priority import prioritize_revert
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
 from console.model.platform import PlatformError
 from console.storage import StorageError
@@ -123,7 +124,7 @@ async def revert_one(
         reason = f"this console does not know the kind {injection.kind!r}; revert it by hand"
         return await recorder.record(InjectionEvent.REVERT_FAILED, reason)
     try:
-        with expect_cluster(read_undo(injection).get("cluster_id", "")):
+        with prioritize_revert(), expect_cluster(read_undo(injection).get("cluster_id", "")):
             return await _undo_and_verify(recorder, kind, reason, on_undone, pace)
     except ConcurrentUpdateError:
         return recorder.build_result(Outcome.COMPLETE, REVERTED_ELSEWHERE)
@@ -203,7 +204,7 @@ class _ResultRecorder:
             complete = outcome is Outcome.COMPLETE
             event = InjectionEvent.RECOVERED_EARLY if complete else InjectionEvent.REVERT_POSTPONED
             detail += (
-                "; the engine never answered the injecting call, which may still take "
+                f"; {self.lab.controller} never answered the injecting call, which may still take "
                 f"effect: watched for {remaining_s:.0f} s more"
             )
         stored = f"{detail}; reason: {self._reason}" if self._reason else detail
@@ -259,7 +260,7 @@ async def _undo_and_verify(
             return replace(await recorder.record(InjectionEvent.REVERT_POSTPONED, reason), outcome=Outcome.PARTIAL)
         if error is not None and error.retryable:
             end = "ends by itself when its time is up" if kind.ends_by_itself else "does not end by itself"
-            reason = f"{error}; trying again until the engine answers; this fault {end}"
+            reason = f"{error}; trying again until {lab.controller} answers; this fault {end}"
             return await recorder.record(InjectionEvent.REVERT_POSTPONED, reason)
         if error is not None:
             event = (
@@ -348,9 +349,9 @@ async def _try_undo(lab: Lab, kind: FaultKind[Any, Any], undo: Undo, pace: Rever
         except TimeoutError:
             if refusals or isinstance(last_error, RevertUnderWayError):  # That reason says more than a timeout.
                 break
-            engine = f"the engine of {undo.get('host')}" if len(lab.hosts) > 1 else "the engine"
+            host = f" ({undo['host']})" if len(lab.hosts) > 1 and undo.get("host") else ""
             last_error = PlatformError(
-                f"{engine} did not carry out the revert within {pace.undo_s:g} s", retryable=True
+                f"the revert timed out after {pace.undo_s:g}s waiting for {lab.controller}{host}", retryable=True
             )
         await asyncio.sleep(max(0.0, min(pause, deadline - read_loop_time())))
         pause = min(2 * pause, MAX_PAUSE_S)
@@ -385,7 +386,7 @@ async def _read_checks(reading: Awaitable[list[Check]], pace: RevertPace) -> lis
     except PlatformError as error:
         return [Check(False, str(error), final=False)]
     except TimeoutError:
-        return [Check(False, "the engine did not answer while reading back", final=False)]
+        return [Check(False, f"verification timed out after {pace.verify_s:g}s", final=False)]
 
 
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:

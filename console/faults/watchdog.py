@@ -16,6 +16,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from console.boundary.thread_pool import install_thread_pool
 from console.model.fault import DETACHED_OWNER, Injection, InjectionState
 from console.model.platform import PlatformError
 from console.settings import Settings, SettingsError, load_settings
@@ -163,7 +164,7 @@ async def run_watchdog(lab: Lab, db: Database, *, stop: asyncio.Event | None = N
         if unreverted and all(
             i.boot == read_boot_id() and read_boot_clock() - i.expires_boot > GIVE_UP_S for i in unreverted
         ):
-            _log.error("given up: %d injection(s), and the engine has been away too long", len(unreverted))
+            _log.error("given up: %d injection(s), and the platform has been unreachable for too long", len(unreverted))
             break  # the next console and `revert` continue from the journal
         # A result that is not written yet exists only in this process, so it stays much longer for that.
         max_quiet_s = GIVE_UP_S if state.journal.behind else idle_s
@@ -244,6 +245,7 @@ def main(words: list[str]) -> None:
 
 
 async def _run_process(database: Path, address: str, project: str, lab_id: str) -> None:
+    install_thread_pool()
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     db = await Database.open(database, repair=False)

@@ -69,6 +69,7 @@ class Traits(Struct, frozen=True):
 
     title: str  # of its vantage point on a screen
     noun: str = "container"  # that which runs a component
+    controller: str = "the platform"  # what carries out faults and reverts, as error messages name it
     source: str = PLATFORM  # the name of its source in a flight record
     is_proxied: bool = False  # every request to a component passes one server
     shows_networks: bool = False  # a component that is cut off loses its network there

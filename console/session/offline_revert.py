@@ -170,7 +170,7 @@ async def _open_lab(db: Database, known: KnownLab, settings: Settings) -> AsyncI
             await lab.list_machines()
         except PlatformError as error:
             problem = "cannot be used" if error.status else "cannot be reached"
-            raise PlatformError(f"the engine at {clean_line(known.engine_url)} {problem}: {error}") from error
+            raise PlatformError(f"{lab.controller} at {clean_line(known.engine_url)} {problem}: {error}") from error
         yield lab
     finally:
         await lab.disconnect()

@@ -55,7 +55,7 @@ REVERTING_STATE = InjectionState.REVERTING
 # The text and the reason of a revert that has to be repeated
 _DUE_WORDING = {
     InjectionState.REVERTING: ("has no verified revert yet; trying again", "an earlier revert did not end"),
-    InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the engine was late"),
+    InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
 FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
 NOT_CHECKED = Availability(True, known=False)

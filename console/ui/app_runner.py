@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from types import FrameType
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
+from console.boundary.thread_pool import install_thread_pool
 from console.log import LOG_FILE
 from console.model.own_process import calculate_beat_delay
 
@@ -130,6 +131,7 @@ def _tolerate_terminal_errors(report_loss: Callable[[], None]) -> Iterator[None]
 
 
 async def _run_until_exit(app: ConsoleApp, mouse: bool, ttys: list[int], size: tuple[int, int]) -> int:
+    install_thread_pool()
     loop = asyncio.get_running_loop()
     for number in EXIT_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:

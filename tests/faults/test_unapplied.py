@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from console.boundary.revert_priority import is_reverting
 from console.faults import revert_procedure
 from console.faults.kind import FaultKind, InjectionSpec, TargetGoneError
 from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
@@ -109,3 +110,26 @@ async def test_injection_without_an_undo_needs_a_manual_revert(bed: Bed, lab: Do
     assert "revert it by hand" in result.detail
     assert [i.id for i in await hand.actor.journal.list_live()] == [done.id]
     await hand.actor.revert_injections([done.id])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("platform", "name"), [("processes", "the host"), ("kubernetes", "the API server")])
+async def test_a_revert_has_priority_and_its_timeout_names_the_platform(
+    hand: Hand, monkeypatch: pytest.MonkeyPatch, platform: str, name: str
+) -> None:
+    injection = await hand.inject_or_fail("pause", "tikv1")
+    lab = hand.actor.lab
+    kind = revert_procedure.find_kind(lab, injection)
+
+    async def hang(*_: object) -> None:
+        assert is_reverting()
+        await asyncio.Event().wait()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(revert_procedure, "find_kind", lambda *_: kind)
+        patch.setattr(type(kind), "revert", hang)
+        patch.setattr(type(lab), "platform", platform)
+        pace = revert_procedure.RevertPace(undo_s=0.1)
+        result = await revert_procedure.revert_one(lab, hand.actor.journal, injection, pace=pace)
+    assert f"timed out after 0.1s waiting for {name}" in result.detail
+    assert "engine" not in result.detail

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import getpass
 import os
 import shutil
@@ -12,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from console.boundary.revert_priority import prioritize_revert
 from console.model.platform import PlatformError
 from console.platforms.processes.held_fault import check_need
-from console.platforms.processes.shell import LoginError
-from console.platforms.processes.ssh import SshShell
+from console.platforms.processes.shell import MAX_LOCAL_SCRIPTS, LoginError, Shell
+from console.platforms.processes.ssh import MAX_SESSIONS, SshShell
 from tests.ports import reserve_port
 
 from .conftest import is_listening, wait_until
@@ -146,3 +148,25 @@ async def test_a_failed_login_names_its_cause(host: Host, damage: str, cause: st
     with pytest.raises(LoginError, match=cause):
         await check_need(shell, "root")
     await shell.close()
+
+
+@pytest.mark.parametrize("is_remote", [True, False])
+async def test_hung_scripts_are_bounded_and_do_not_block_a_revert(host: Host, is_remote: bool) -> None:
+    shell, limit = (host.open_shell(), MAX_SESSIONS) if is_remote else (Shell(), MAX_LOCAL_SCRIPTS)
+    started = host.folder / "started"
+    started.touch()
+    script = f"setsid sh -c 'echo >>{started}; while [ -e {started} ]; do sleep 0.5; done' & wait"
+    calls = [asyncio.create_task(shell.run(script, deadline_s=120)) for _ in range(limit)]
+    try:
+        await asyncio.to_thread(wait_until, lambda: len(started.read_text()) == limit)
+        for call in calls:
+            call.cancel()
+        await asyncio.wait(calls)
+        with pytest.raises(PlatformError, match="does not answer"):
+            await shell.run(":", deadline_s=1)
+        with prioritize_revert():
+            assert await shell.run(f"rm {started}; echo reverted", deadline_s=60) == "reverted\n"
+        assert await shell.run("sleep 1; echo polled", deadline_s=60) == "polled\n"
+    finally:
+        started.unlink(missing_ok=True)
+        await shell.close()

@@ -73,6 +73,7 @@ def stand_in(world: TwoLabs, monkeypatch: pytest.MonkeyPatch) -> None:
 
     class Lab:
         platform, hosts, own_platform = "docker", ("",), None
+        controller = "the engine"
 
         def __init__(self, lab: str, engine: Engine, project: str) -> None:
             self.id, self.engine, self.project = lab, engine, project

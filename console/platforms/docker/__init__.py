@@ -23,6 +23,7 @@ def _build_address(options: GivenOptions) -> str:
 
 TRAITS = Traits(
     title="docker",
+    controller="the engine",
     source=DOCKER,
     shows_networks=True,
     shows_usage=True,

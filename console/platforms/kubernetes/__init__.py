@@ -30,6 +30,7 @@ def _build_address(options: GivenOptions) -> str:
 
 TRAITS = Traits(
     title="pods",
+    controller="the API server",
     source=KUBE,
     is_proxied=True,
     commands={

@@ -35,6 +35,7 @@ def _build_address(options: GivenOptions) -> str:
 
 TRAITS = Traits(
     title="host",
+    controller="the host",
     noun="process",
     shows_usage=True,
     commands={Action.SHOW_USAGE: "top -b -n 1{place}"},

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 from shlex import quote
 
-from console.boundary import caps
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 
+from .script_runner import ScriptRunner
+
 DEADLINE_S = 10.0
+MAX_LOCAL_SCRIPTS = 16  # at once, and as many again for reverts
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi'
 # `find_group PID CONTROLLER` sets $group, the folder of a process's control group, and $root, that of its hierarchy.
 # The controller "" stands for version 2. It starts no process, because it is called every second.
@@ -51,6 +52,7 @@ class Shell:
 
     def __init__(self, host: str = "") -> None:
         self.host = host  # its name in messages and in the journal; empty for `--local`
+        self._scripts = ScriptRunner(MAX_LOCAL_SCRIPTS, MAX_LOCAL_SCRIPTS)
 
     async def run(self, script: str, *, as_root: bool = False, deadline_s: float = DEADLINE_S) -> str:
         """Return the output of a script, which ends at its first error. Raises PlatformError."""
@@ -102,36 +104,9 @@ class Shell:
         return PlatformError(clean_line(f"{self.title}: {cause}", 300))
 
     async def _execute(self, command: str, script: str) -> tuple[int, str, str]:
-        return await communicate(["sh", "-c", command], script)
+        return await self._scripts.run(["sh", "-c", command], script)
 
 
 def _wrap(script: str) -> str:
     """Return a script for the input of `sh`: it runs only if it has arrived whole, and no command reads its rest."""
     return f"{{\n{_SCRIPT_START}{script}\n}} </dev/null\n"
-
-
-async def communicate(command: list[str], script: str) -> tuple[int, str, str]:
-    """Return the exit code, the output and the errors of a command. It outlives a ctrl+c in the terminal."""
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(
-        *command, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
-    )
-    assert process.stdin is not None
-    try:
-        process.stdin.write(script.encode())
-        process.stdin.close()
-        output, errors = await asyncio.gather(_read_capped(process.stdout), _read_capped(process.stderr))
-        return await process.wait(), output, errors
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                process.kill()
-
-
-async def _read_capped(stream: asyncio.StreamReader | None) -> str:
-    assert stream is not None
-    try:
-        await stream.readexactly(caps.HOST_RESPONSE.most_bytes)
-    except asyncio.IncompleteReadError as ended:
-        return ended.partial.decode(errors="replace")
-    raise OSError(f"its answer has more than {caps.HOST_RESPONSE.size_text}")

@@ -16,9 +16,11 @@ from pathlib import Path
 from console.model.platform import PlatformError
 from console.model.text import clean_line
 
-from .shell import DEADLINE_S, LoginError, Shell, communicate
+from .script_runner import ScriptRunner, communicate
+from .shell import DEADLINE_S, LoginError, Shell
 
 MAX_SESSIONS = 6  # at once; sshd allows ten on a connection
+MAX_REVERT_SESSIONS = 4  # the rest of those ten
 SSH_FAILED = 255
 FIRST_LOGIN_S = 15  # a busy host is slow to let anybody in
 LATER_LOGIN_S = 4  # beyond the time that the first login took
@@ -74,7 +76,7 @@ class SshShell(Shell):
         self._folder = ""  # of the connection's socket
         self._lifeline = -1  # the folder lasts until this descriptor is closed
         self._connect_lock = asyncio.Lock()
-        self._sessions = asyncio.Semaphore(MAX_SESSIONS)
+        self._scripts = ScriptRunner(MAX_SESSIONS, MAX_REVERT_SESSIONS)
         self._login_s: float | None = None  # how long the first login took; 0 if it failed, None before it
         self._login_deadline_s = FIRST_LOGIN_S
 
@@ -108,8 +110,7 @@ class SshShell(Shell):
         async with self._connect_lock:  # or each caller would make a connection of its own
             if not self._folder or not await asyncio.to_thread(Path(self._folder, "socket").exists):
                 await self._log_in()
-        async with self._sessions:
-            code, output, errors = await self._call_host(command, script)
+        code, output, errors = await self._call_host(command, script)
         if not code and _END_MARK not in output:
             raise self._build_script_error(output + errors)
         return code, _remove_login_text(output), _remove_login_text(errors)
@@ -119,8 +120,10 @@ class SshShell(Shell):
         framed_command = f"cd; printf {_BEGIN_MARK} >&2; ({command}); code=$?; printf {_END_MARK} >&2; "
         framed_command += f"printf {_END_MARK}; exit $code"
         words = self._build_command("--", self.host, f"sh -c {shlex.quote(framed_command)}")
+        # A login has no script. It holds the connect lock, which reverts need too, so it must not wait for a slot.
+        run = self._scripts.run if script else communicate
         try:
-            return await communicate(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
+            return await run(words, f"{_SPARE_LINES}printf {_BEGIN_MARK}\n{script}")
         except FileNotFoundError:
             raise LoginError("there is no program ssh in PATH; install the client of OpenSSH") from None
 

@@ -1,0 +1,54 @@
+"""Test that hung blocking calls delay neither other calls, nor a revert, nor the exit."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from console.boundary.revert_priority import prioritize_revert
+from console.boundary.thread_pool import MAX_THREADS_PER_FUNCTION
+from console.cli.common import run_async
+
+HUNG_COMMAND = """
+import asyncio, threading
+from console.boundary import thread_pool
+from console.cli.common import run_async
+
+async def main():
+    await asyncio.wait([asyncio.create_task(asyncio.to_thread(threading.Event().wait))], timeout=0.1)
+
+thread_pool.SHUTDOWN_TIMEOUT_S = 0.1
+run_async(main())
+"""
+
+
+def test_hung_calls_are_bounded_and_block_only_their_own_queue() -> None:
+    is_mounted = threading.Event()
+
+    def read_file(*, hangs: bool) -> bool:
+        return not hangs or is_mounted.wait()
+
+    async def run() -> None:
+        hung = asyncio.gather(*(asyncio.to_thread(read_file, hangs=True) for _ in range(50)))
+        await asyncio.sleep(0)
+        try:
+            assert sum(t.name.endswith("read_file") for t in threading.enumerate()) == MAX_THREADS_PER_FUNCTION
+            with pytest.raises(ValueError, match="invalid literal"):
+                await asyncio.to_thread(int, "x")
+            with prioritize_revert():
+                assert await asyncio.to_thread(read_file, hangs=False)
+        finally:
+            is_mounted.set()
+        assert await hung == [True] * 50
+
+    run_async(asyncio.wait_for(run(), 30))
+
+
+@pytest.mark.thorough
+def test_a_command_exits_despite_a_hung_call() -> None:
+    result = subprocess.run([sys.executable, "-c", HUNG_COMMAND], capture_output=True, timeout=120, check=False)
+    assert (result.returncode, result.stderr) == (0, b"")
