@@ -11,12 +11,12 @@ import pytest
 from console.faults.scratch.config_check import is_accepted
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.scratch import ScratchSpec
+from console.model.ycsb_keys import build_key, find_split_keys
 from console.platforms.docker import images, preflight, scratch_host
 from console.platforms.docker.compose_lab import YCSB_RECORDS
 from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.engine.compose import find_compose_file
 from console.session import scratch_labs
-from console.tikv.ycsb_keys import build_key, find_split_keys
 
 MIB = 1 << 20
 

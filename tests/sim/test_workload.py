@@ -7,10 +7,10 @@ import statistics
 
 import pytest
 
+from console.model.ycsb_keys import build_key, find_split_keys
 from console.sim.physics.client.histogram import Histogram, round_up_to_hdr
 from console.sim.physics.client.ycsb_text import format_summary
 from console.sim.physics.network.netns import Rule
-from console.tikv.ycsb_keys import build_key, find_split_keys
 
 from .worlds import advance, finish_call, list_intervals, measure_ops, read_log, read_p99, simulate_world
 

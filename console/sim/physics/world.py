@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from console.model.ycsb_keys import find_split_keys
 from console.sim.physics.client.ycsb_process import LoadProcess
 from console.sim.physics.engine.containers import ContainerLimits, Image, Network, NetworkEndpoint, SimContainer
 from console.sim.physics.engine.execs import ExecRegistry
@@ -21,7 +22,6 @@ from console.sim.physics.store.region import Region
 from console.sim.physics.store.snapshots import Snapshots
 from console.sim.physics.store.statistics import Inspections
 from console.sim.physics.store.store import HEARTBEAT_PERIOD_S, StoreNode
-from console.tikv.ycsb_keys import find_split_keys
 
 from .kernel.kernel import ClusterSpec
 from .store.numbers import STATUS_PORT, STORE_PORT

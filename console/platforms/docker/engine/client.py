@@ -20,6 +20,7 @@ from urllib.parse import quote
 
 from console.boundary import caps, http_body, json_text
 from console.boundary.http_client import HttpError, Response
+from console.boundary.revert_priority import is_reverting
 
 from .api_version import choose_version, is_at_least
 from .connections import EngineConnections
@@ -120,7 +121,7 @@ class Engine:
         """Yield a successful response. The deadline and the wording of errors also hold for the caller's block."""
         deadline = deadline_s or self.deadline_s
         with self._explain_failure(what, deadline):
-            async with asyncio.timeout(deadline), self._urgent if urgent else self._reading:
+            async with asyncio.timeout(deadline), self._urgent if urgent or is_reverting() else self._reading:
                 version = await self._get_api_version()
                 async with self._connections.stream(method, f"/v{version}{path}", query, deadline) as response:
                     yield response
@@ -193,7 +194,7 @@ class Engine:
         if urgent:  # changes are logged, together with the intent behind them
             LOG.info("engine: %s", what)
         try:
-            async with asyncio.timeout(deadline), self._urgent if urgent else self._reading:
+            async with asyncio.timeout(deadline), self._urgent if urgent or is_reverting() else self._reading:
                 with self._explain_failure(what, deadline):
                     await self._get_api_version()
                 return await run_in_thread(f"engine-{what}", lambda: self._run_guarded(what, work, deadline))

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from console.model.ycsb_keys import build_key
 from console.sim.physics.store.raft import Raft
-from console.tikv.ycsb_keys import build_key
 
 BASE_LATENCY_S = 0.95e-3  # duration of an operation of one thread at usual speed, tests/records/ at 8 threads
 
