@@ -47,7 +47,7 @@ check: .venv/dev.stamp
 	$(BIN)/lint-imports
 
 # Only packages whose tests wait for no clock: traced they took two and a half times their CPU time (28 s, 73 s). Measured: 89.6 %.
-COVERED := model cluster detect diagnose sim/scenarios storage tikv reports experiments
+COVERED := util model cluster detect diagnose sim/scenarios storage tikv reports experiments
 EXPERIMENTS := $(addprefix tests/experiments/test_,campaign_file.py validation.py load_ramp.py live_status.py)
 COVERAGE_FLOOR := 86
 

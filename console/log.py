@@ -14,9 +14,9 @@ import os
 import time
 from pathlib import Path
 
-from console.model.correlation import get_correlation_id
-from console.model.data_folder import refuse_link
-from console.model.text import clean_block
+from console.util.correlation import get_correlation_id
+from console.util.data_folder import refuse_link
+from console.util.safe_output import clean_block
 
 LOG_FILE = "console.log"
 MAX_BYTES = 2_000_000

@@ -16,6 +16,7 @@ import platformdirs
 from console.model.application import DEFAULT_WITHIN_S, SIMULATED_SCHEME, SimulatedKind
 from console.model.component import Role
 from console.model.own_load import MAX_RATE, MIN_RATE
+from console.util.structs import replace
 
 APP_NAME = "chaos-console"
 MAX_LIMIT = 50
@@ -184,7 +185,7 @@ class ApplicationSettings(msgspec.Struct, forbid_unknown_fields=True):
 def _check_probe_url(url: str) -> None:
     """Raises ValueError."""
     from console.boundary.http_request import parse_url
-    from console.model.text import register_credentials
+    from console.util.secrets import register_credentials
 
     simulated_urls = [SIMULATED_SCHEME + kind for kind in SimulatedKind]
     if url in simulated_urls:
@@ -312,9 +313,7 @@ class Settings(msgspec.Struct, forbid_unknown_fields=True):
 
 def remove_cluster_settings(settings: Settings) -> Settings:
     """Return the settings without those for one particular cluster: its names and its certificates."""
-    return msgspec.structs.replace(
-        settings, engines={}, kube=KubeSettings(), map=MapSettings(), tls=TlsSettings(), sql=SqlSettings()
-    )
+    return replace(settings, engines={}, kube=KubeSettings(), map=MapSettings(), tls=TlsSettings(), sql=SqlSettings())
 
 
 def get_config_path() -> Path:
@@ -354,7 +353,7 @@ def load_settings(path: Path | None = None) -> Settings:
 
 def _convert_quantities(tables: dict[str, object]) -> None:
     """Replace numbers with a unit (`"15m"`, `"2GB"`) by those that the fields hold. Raises ValueError."""
-    from console.model.quantity import parse_quantity
+    from console.util.quantity import parse_quantity
 
     for (table, name), unit in UNIT_BY_FIELD.items():
         given_table = tables.get(table)

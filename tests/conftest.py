@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from console.model import text
+from console.util import secrets
 from tests.run import DEADLINE_VARIABLE, OUT_OF_TIME
 
 # A busy machine is no defect of the code, so no property test fails for being slow. Every run tries the same examples,
@@ -98,10 +98,8 @@ def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def _own_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     """Forget the secrets of the test before, which would be redacted here too."""
-    monkeypatch.setattr(text, "_KNOWN_SECRETS", set())
-    text._redact_cached.cache_clear()
-    text._clean_field.cache_clear()
-    text._clean_keys.cache_clear()
+    monkeypatch.setattr(secrets, "_KNOWN_SECRETS", set())
+    secrets.clear_redaction_caches()
 
 
 @pytest.fixture

@@ -15,14 +15,13 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.demo.script import load_scripts
 from console.demo.tape.camera import draw_svg
 from console.demo.tape.virtual_session import play_demo
-from console.model.cluster_level import Level
+from console.model.health.cluster_level import Level
 from console.model.view import View
 from console.sim.server import SimServer
+from console.util.structs import replace
 from tests.animation import record_frames, write_animation
 
 OUTPUT_FOLDER = Path(__file__).resolve().parents[1] / "screenshots"

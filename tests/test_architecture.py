@@ -19,7 +19,7 @@ DOCUMENTS = [
 _QUOTED = re.compile(r"`([\w./-]+\.py)`")
 _WHOLE = re.compile(r"(?<![\w/.-])(console/[\w/-]+\.py)\b")
 _PACKAGE = re.compile(r"^\| `console/(?P<package>\w+)(?P<end>/|\.py)` \|(?P<row>.*)$", re.MULTILINE)
-_ORDER = re.compile(r"^`platforms` /.*?`model`$", re.MULTILINE | re.DOTALL)
+_ORDER = re.compile(r"^`platforms` /.*?`util`$", re.MULTILINE | re.DOTALL)
 
 
 def list_files(root: Path) -> set[str]:

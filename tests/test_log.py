@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from console import log
-from console.model.correlation import use_correlation_id
 from console.observe.clock import Clock
 from console.observe.supervised_source import HealthReporter, supervise
+from console.util.correlation import use_correlation_id
 
 TEST_LOGGER = logging.getLogger("console.tests")
 

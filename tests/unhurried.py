@@ -13,7 +13,7 @@ from collections.abc import Callable
 from console.cli.main import run
 from console.extras.drills import drill_score as task_watch
 from console.faults import guard
-from console.model import cluster_level
+from console.model.health import cluster_level
 from console.observe import pd, tikv
 
 MODULE_NAME = __name__ if __name__ != "__main__" else "tests.unhurried"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections import deque
 
-from console.model.text import clean_line, clean_lines
 from console.tikv.crash_log import is_runtime_end
+from console.util.safe_output import clean_line, clean_lines
 
 MAX_LINE_BYTES = 2000
 KEPT_LINES = 200  # more than are shown, so that a secret of many lines is still whole when it is redacted

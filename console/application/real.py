@@ -8,8 +8,8 @@ import ssl
 from collections.abc import Sequence
 
 from console.boundary.http_client import HttpError, HttpPool
-from console.model.text import clean_line
 from console.settings import ApplicationSettings
+from console.util.safe_output import clean_line
 
 from .checks import CheckRunner
 from .probes import PROBE_DEADLINE_S

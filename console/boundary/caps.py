@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from console.model.text import MAX_DEPTH
+from console.util.safe_output import MAX_DEPTH
 
 __all__ = ["MAX_DEPTH", "Cap", "ExcessError"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import html
 import re
 
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 _TITLE_PATTERN = re.compile(r"<title[^<>]*>([^<]+)", re.IGNORECASE)
 _TAG_PATTERN = re.compile(r"<[^<>]*>")

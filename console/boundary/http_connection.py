@@ -79,7 +79,7 @@ class HttpConnection(asyncio.Protocol):
         if not self._is_closed:
             self._failure = ConnectionAbortedError("the connection was closed")
             self._is_closed = True
-            self._wake_reader(True)
+            self._wake_reader(is_in_time=True)
         self.transport.abort()
 
     async def _wait_for_input(self, until: float | None) -> None:
@@ -87,7 +87,7 @@ class HttpConnection(asyncio.Protocol):
             raise self._failure
         loop = asyncio.get_running_loop()
         self._waiter = loop.create_future()
-        timer = None if until is None else loop.call_at(until, self._wake_reader, False)
+        timer = None if until is None else loop.call_at(until, self._wake_reader, False)  # noqa: FBT003
         try:
             is_in_time = await self._waiter
         finally:
@@ -115,7 +115,7 @@ class HttpConnection(asyncio.Protocol):
                 self.response.feed_eof()
             except DisconnectedError as disconnection:
                 self._failure = disconnection
-        self._wake_reader(True)
+        self._wake_reader(is_in_time=True)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Keep the transport."""
@@ -134,7 +134,7 @@ class HttpConnection(asyncio.Protocol):
         if self.response.unread_bytes > MAX_UNREAD_BYTES and not self._is_paused:
             self._is_paused = True
             self.transport.pause_reading()
-        self._wake_reader(True)
+        self._wake_reader(is_in_time=True)
 
     def eof_received(self) -> None:
         """Record a clean close, so that an error during the TLS shutdown does not fail a complete response."""
@@ -186,7 +186,7 @@ async def _connect_by_name(url: Url, deadline_s: float) -> socket.socket:
 async def _connect_socket(family: int, address: Any) -> socket.socket:
     sock = socket.socket(family)
     try:
-        sock.setblocking(False)
+        sock.setblocking(False)  # noqa: FBT003 - positional-only
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await asyncio.get_running_loop().sock_connect(sock, address)
     except BaseException:

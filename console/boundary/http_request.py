@@ -44,7 +44,15 @@ def parse_url(url: str) -> Url:
     if parts.username is not None:
         pair = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
         authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
-    return Url(parts.scheme, host, port, authority, quote(target, _UNQUOTED), authorization, _is_address(host))
+    return Url(
+        scheme=parts.scheme,
+        host=host,
+        port=port,
+        authority=authority,
+        target=quote(target, _UNQUOTED),
+        authorization=authorization,
+        is_address=_is_address(host),
+    )
 
 
 def _is_address(host: str) -> bool:

@@ -25,7 +25,7 @@ class EagerTransport(asyncio.Transport):
         self._unsent = b""
         self._is_waiting_to_send = False
         self._socket = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
-        self._socket.setblocking(False)
+        self._socket.setblocking(False)  # noqa: FBT003 - positional-only
         self._descriptor = self._socket.fileno()
         code = self._socket.connect_ex((host, port))
         if code not in (0, errno.EINPROGRESS):
@@ -66,7 +66,7 @@ class EagerTransport(asyncio.Transport):
             if code := self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 self._close(OSError(code, os.strerror(code)))
             elif error.errno == errno.EAGAIN or (error.errno == errno.ENOTCONN and not self.is_connected):
-                self._wait_to_send(True)
+                self._wait_to_send(is_waiting=True)
             else:
                 self._close(error)
             return
@@ -100,7 +100,7 @@ class EagerTransport(asyncio.Transport):
         protocol = self._protocol
         if protocol is not None:
             self._protocol = None
-            self._wait_to_send(False)
+            self._wait_to_send(is_waiting=False)
             self.pause_reading()
             self._socket.close()
             protocol.connection_lost(error)

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from console.model.finite_number import is_in_counter_range
+from console.util.finite_number import is_in_counter_range
 
 from .caps import MAX_DEPTH, Cap, ExcessError
 

@@ -6,7 +6,7 @@ import contextlib
 import sys
 from collections.abc import Callable, Iterator
 
-from console.model.text import strip_unprintable
+from console.util.safe_output import strip_unprintable
 
 _screens: list[Callable[[str], None]] = []
 

@@ -10,7 +10,7 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from console.model.text import register_credentials, register_secret
+from console.util.secrets import register_credentials, register_secret
 
 from . import caps, text_file
 from .shapes import read_mapping

@@ -10,7 +10,7 @@ from typing import Any, Literal, TypeVar, get_args, get_origin
 
 import msgspec
 
-from console.model.text import describe_not_found
+from console.util.formatting import describe_not_found
 
 from . import text_file
 from .caps import MAX_DEPTH, Cap, ExcessError

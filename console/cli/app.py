@@ -25,12 +25,12 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import find_running_record
 from console.model.exit_codes import ExitCode
 from console.model.scratch import ScratchSpec
-from console.model.text import clean_line
 from console.model.view import View
 from console.reports.results import Results
 from console.session.options import Options
 from console.storage import StorageError
 from console.storage.runs import find_run
+from console.util.safe_output import clean_line
 
 from .application_options import (
     ApplicationCommand,

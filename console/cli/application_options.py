@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
-from msgspec.structs import replace
 
 from console.model.exit_codes import ExitCode
 from console.settings import MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
+from console.util.structs import replace
 
 from .common import ClusterCommand, CommandError, F, Seconds, build_options
 

@@ -10,11 +10,11 @@ import click
 from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
-from console.model.text import format_utc_second
 from console.storage import Database
 from console.storage import audit as log
 from console.storage.audit import AuditRow, read_rows
 from console.storage.audit_rows import find_related, format_brief, parse_data
+from console.util.formatting import format_utc_second
 
 from .common import CommandError, emit_json, print_table, query_database, run_async
 
@@ -73,7 +73,7 @@ def show_row(row: int | None, last: int, as_json: bool) -> int:
     click.echo(json.dumps(parse_data(selected), indent=2))
     if related_rows:
         click.echo("\nrelated rows:")
-        _print_rows(related_rows, False)
+        _print_rows(related_rows, as_json=False)
     return ExitCode.OK
 
 
@@ -102,7 +102,7 @@ def export_log() -> int:
 def accept_loss(reason: tuple[str, ...]) -> int:
     """Accept a loss in the log after you have examined it. The remaining rows stay, and a new row records the damage
     and your REASON. The key and anchor files beside the database are set aside, not deleted."""
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     check = run_async(query_database(lambda db: log.accept_loss(db, describe_operator(), " ".join(reason))))
     click.echo("nothing is wrong with the log" if check.fault is None else f"accepted: {check.fault}")

@@ -10,12 +10,12 @@ from typing import Any
 
 import click
 
-from console.model.data_folder import make_private_folder
 from console.model.exit_codes import ExitCode
 from console.settings import get_state_dir
 from console.storage import Database
 from console.storage.backup import back_up as copy
 from console.storage.backup import create_private_file, export_tables
+from console.util.data_folder import make_private_folder
 
 from .common import CommandError, emit_json, query_database, run_async
 

@@ -16,7 +16,6 @@ from console.experiments.campaign_file import load_campaign
 from console.model.campaign import Campaign, CampaignState, ItemState, format_item_name
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, shorten_status
-from console.model.text import clean_line, format_utc
 from console.reports.campaign_report import (
     CampaignRecord,
     build_report,
@@ -30,6 +29,8 @@ from console.reports.results import Results
 from console.session.options import Options
 from console.storage import Database, StorageError, campaigns
 from console.storage.campaigns import StoredItem
+from console.util.formatting import format_utc
+from console.util.safe_output import clean_line
 
 from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
 from .common import (
@@ -54,7 +55,7 @@ def carry_out_campaign(
     options: Options, planned: Campaign | None, campaign_id: str, quiet: bool, approver: str, results: Results
 ) -> int:
     """Run a new campaign (`planned`) or the rest of an old one (`campaign_id`), and return its exit code."""
-    record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver, results))
+    record = run_async(_run_campaign(options, planned, campaign_id, quiet, approver=approver, results=results))
     results.add_campaign(record)
     if quiet:
         emit_json(to_data(record))
@@ -91,7 +92,14 @@ async def _run_campaign(
         await wait_until_observed(
             session
         )  # otherwise the first run would be refused because the cluster is not yet observed
-        await CampaignRunner(session, db, options.home, campaign_id, _build_listener(session, quiet), approver).run()
+        await CampaignRunner(
+            session=session,
+            db=db,
+            home=options.home,
+            id=campaign_id,
+            listener=_build_listener(session, quiet),
+            approver=approver,
+        ).run()
         record = await load_campaign_record(db, campaign_id)
         assert record is not None, "its row was written before it ran"
         return record
@@ -235,7 +243,7 @@ def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, a
     _confirm_run(campaign_plan, yes)
     experiments = [i.experiment for i in campaign_plan.items]
     approver = ask_for_approval(experiments, required=True) if options.settings.safety.ask_person else ""
-    return carry_out_campaign(options, campaign_plan, "", as_json, approver, results)
+    return carry_out_campaign(options, campaign_plan, campaign_id="", quiet=as_json, approver=approver, results=results)
 
 
 def _check_blast_radius(planned: Campaign, limit: int) -> None:
@@ -287,7 +295,9 @@ def _continue_campaign(
     options = build_application_options(**option_values, **application, own=True)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""
-    return carry_out_campaign(options, None, stored_campaign.id, as_json, approver, results)
+    return carry_out_campaign(
+        options, None, campaign_id=stored_campaign.id, quiet=as_json, approver=approver, results=results
+    )
 
 
 def _ask_about_remaining_runs(record: CampaignRecord) -> str:

@@ -19,11 +19,12 @@ from console.boundary.thread_pool import install_thread_pool
 from console.model.component import SERVER_ROLES
 from console.model.exit_codes import ExitCode
 from console.model.observation import Reach
-from console.model.own_process import pause_garbage_collection
 from console.model.platform import ClusterOption, OpenError, list_platform_names, load_traits
-from console.model.quantity import parse_quantity
-from console.model.text import clean_line, clean_structure, describe_not_found
 from console.settings import SettingsError, get_state_dir, load_settings
+from console.util.formatting import describe_not_found
+from console.util.own_process import pause_garbage_collection
+from console.util.quantity import parse_quantity
+from console.util.safe_output import clean_line, clean_structure
 
 from .argument_aliases import RenamedOption
 
@@ -368,8 +369,8 @@ async def wait_until_observed(session: Observer, timeout_s: float = 15.0, *, wel
             then, only missing answers are unreliable.
     """
 
-    from console.model.cluster_level import has_fresh_answers, is_console_delayed
-    from console.model.component_health import evaluate_components, list_silent
+    from console.model.health.cluster_level import has_fresh_answers, is_console_delayed
+    from console.model.health.component_health import evaluate_components, list_silent
 
     def is_well(cluster: Cluster) -> bool:
         return all(h.well for role in SERVER_ROLES for h in evaluate_components(cluster, role))
@@ -420,7 +421,7 @@ def list_source_errors(cluster: Cluster) -> list[str]:
 
 def _list_unobserved_stores(session: Observer) -> list[str]:
     """List the stores that PD has not named yet, or whose status port has not been probed."""
-    from console.model.component_health import has_votes, is_leftover
+    from console.model.health.component_health import has_votes, is_leftover
 
     cluster = session.cluster
     return [
@@ -434,7 +435,7 @@ def _list_unobserved_stores(session: Observer) -> list[str]:
 
 def build_unobserved_failure(session: Observer) -> CommandError:
     """Build the failure for a cluster that cannot be observed: the cause is this machine's load or a source."""
-    from console.model.cluster_level import describe_console_delay
+    from console.model.health.cluster_level import describe_console_delay
 
     cluster = session.cluster
     source_errors = [f"{s.name}: {s.error}" for s in cluster.sources.values() if not s.ok and s.error]

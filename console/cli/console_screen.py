@@ -9,10 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from console.model.exit_codes import ExitCode
-from console.model.own_process import pause_garbage_collection
-from console.model.text import clean_line, describe_not_found
 from console.model.theme_names import THEME_NAMES
 from console.settings import ScreenSettings, get_config_path, get_state_dir
+from console.util.formatting import describe_not_found
+from console.util.own_process import pause_garbage_collection
+from console.util.safe_output import clean_line
 
 from .common import CommandError
 
@@ -140,7 +141,7 @@ def read_theme() -> str | None:
 
 def save_theme(name: str) -> None:
     """Store the chosen theme for the next start. A data folder that cannot be written is ignored."""
-    from console.model.data_folder import refuse_link
+    from console.util.data_folder import refuse_link
 
     try:
         get_state_dir().mkdir(parents=True, exist_ok=True, mode=0o700)

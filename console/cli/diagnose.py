@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.model.cluster_level import Level, list_open, list_reasons
 from console.model.diagnosis import RULES_AUTHOR, Diagnosis, DiagnosisRun
 from console.model.exit_codes import ExitCode
-from console.model.health_problems import list_notes
+from console.model.health.cluster_level import Level, list_open, list_reasons
+from console.model.health.health_problems import list_notes
 from console.model.view import View
 from console.settings import get_state_dir
 from console.storage import StorageError

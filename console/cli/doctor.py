@@ -12,10 +12,8 @@ import click
 from console.diagnose.llm.model_client import NO_MODEL_REASON, build_model_settings
 from console.faults.platform import DoctorCheck, find_platform
 from console.faults.scratch.record import find_running_record
-from console.model.data_folder import can_others_write
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError, PlatformError
-from console.model.text import clean_line
 from console.settings import Settings, SettingsError, get_config_path, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.database import open_database
@@ -23,6 +21,8 @@ from console.storage.folder import find_network_type
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.labs import is_ended_simulation, list_labs_with_live
 from console.tikv.tls import TlsError
+from console.util.data_folder import can_others_write
+from console.util.safe_output import clean_line
 
 from .common import address_option, build_platform_address, emit_json, platform_options, run_async
 from .console_screen import find_mistake
@@ -86,9 +86,9 @@ async def _check_platform(address: str) -> list[DoctorCheck]:
     try:
         return await find_platform(address).check_setup(address, settings)
     except (OpenError, PlatformError) as error:
-        return [DoctorCheck("platform", False, str(error))]
+        return [DoctorCheck("platform", ok=False, message=str(error))]
     except TlsError as error:
-        return [DoctorCheck("tls", False, str(error), "correct [tls] in the settings")]
+        return [DoctorCheck("tls", ok=False, message=str(error), remedy="correct [tls] in the settings")]
 
 
 async def _check_storage() -> list[DoctorCheck]:
@@ -99,15 +99,19 @@ async def _check_storage() -> list[DoctorCheck]:
         origin = f"{path} was read" if path.exists() else f"there is no {path}, so the defaults apply"
         lines.append(DoctorCheck("settings", not wrong, wrong or origin))
     except SettingsError as error:
-        lines.append(DoctorCheck("settings", False, str(error)))
+        lines.append(DoctorCheck("settings", ok=False, message=str(error)))
     if can_others_write(get_state_dir()):
         message = f"others can write to {get_state_dir()}, and so control what is done to your clusters"
-        lines.append(DoctorCheck("data folder", False, message, f"chmod go-w {shlex.quote(str(get_state_dir()))}"))
+        lines.append(
+            DoctorCheck(
+                "data folder", ok=False, message=message, remedy=f"chmod go-w {shlex.quote(str(get_state_dir()))}"
+            )
+        )
     try:
         async with open_database(get_state_dir()) as db:
             lines += await _check_journal(db)
     except StorageError as error:
-        lines.append(DoctorCheck("journal", False, str(error), "without it nothing can be injected"))
+        lines.append(DoctorCheck("journal", ok=False, message=str(error), remedy="without it nothing can be injected"))
     return lines
 
 
@@ -122,7 +126,9 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
     lines.append(DoctorCheck("database", not wrong, wrong or message, "restore a `chaos-console backup`"))
     for damage in await list_unacknowledged_damages(db):
         lines.append(
-            DoctorCheck("damage", False, str(damage), "check the cluster, then run `chaos-console arm REASON`")
+            DoctorCheck(
+                "damage", ok=False, message=str(damage), remedy="check the cluster, then run `chaos-console arm REASON`"
+            )
         )
     unreverted_projects = [
         lab.project for lab in await list_labs_with_live(db) if not await is_ended_simulation(db, lab)
@@ -130,7 +136,12 @@ async def _check_journal(db: Database) -> list[DoctorCheck]:
     if unreverted_projects:
         names = ", ".join(unreverted_projects)
         lines.append(
-            DoctorCheck("injected", False, f"something may still be injected in {names}", "chaos-console revert")
+            DoctorCheck(
+                "injected",
+                ok=False,
+                message=f"something may still be injected in {names}",
+                remedy="chaos-console revert",
+            )
         )
     return lines
 

@@ -11,7 +11,6 @@ from typing import Any
 
 import click
 import yaml
-from msgspec.structs import replace
 
 from console.boundary import caps, text_file
 from console.boundary.text_file import has_file
@@ -27,7 +26,6 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.model.exit_codes import ExitCode
 from console.model.experiment import EXPERIMENT_SCOPES, EXPERIMENT_TYPES, Experiment, Run, Status
 from console.model.fault import Refusal
-from console.model.text import clean_line
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.reports.results import Results
 from console.session.options import Options
@@ -35,6 +33,8 @@ from console.settings import get_state_dir
 from console.storage import StorageError, started_runs
 from console.storage.database import DATABASE_FILE
 from console.storage.runs import find_run
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
 from .campaign import campaign
@@ -228,7 +228,9 @@ async def _execute_in_own_labs(
     finished_runs: list[Run] = []
     for _ in range(repeat):
         async with open_own_lab(request, options) as on_lab:
-            ended, refusal_message = await _execute_runs(on_lab, chosen_experiment, 1, quiet, results, finished_runs)
+            ended, refusal_message = await _execute_runs(
+                on_lab, chosen_experiment, repeat=1, quiet=quiet, results=results, earlier=finished_runs
+            )
         finished_runs += ended
         if refusal_message or ended[-1].exit_code in (ExitCode.REFUSED, ExitCode.ROLLBACK):
             return finished_runs, refusal_message

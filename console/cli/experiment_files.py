@@ -16,9 +16,9 @@ from console.experiments.parser import FileProblem, ReadingError, add_complaints
 from console.experiments.validation import add_approval, check_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime
-from console.model.text import clean_line
 from console.storage import StorageError, audit
 from console.storage.audit import read_login
+from console.util.safe_output import clean_line
 
 from .common import CommandError, T, query_database, run_async
 
@@ -55,7 +55,7 @@ def _has_terminal() -> bool:
 
 def record_refusal(name: str, why: str) -> None:
     """Write a refused experiment to the audit log. A log that cannot be written is said, and changes nothing."""
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     row = {"experiment": clean_line(name, 200), "why": clean_line(why, 1000)}
     try:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec import to_builtins
-from msgspec.structs import replace
 
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.schedule_file import describe_schedule
@@ -17,10 +16,12 @@ from console.model.campaign import Budget
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run, Status, shorten_status
 from console.model.oracles import Oracle
-from console.model.text import clean_line, pluralize
 from console.reports.finding_archive import ARCHIVE_NAME
 from console.session.options import Options
 from console.storage import StorageError
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .campaign import load_named_campaign
 from .common import (

@@ -14,8 +14,8 @@ from console.consistency.history import History
 from console.consistency.history_text import HistoryError, find_history_file
 from console.model.consistency import Model, Operation, format_counts
 from console.model.exit_codes import ExitCode
-from console.model.own_process import pause_garbage_collection
-from console.model.text import clean_line
+from console.util.own_process import pause_garbage_collection
+from console.util.safe_output import clean_line
 
 from .common import CommandError, emit_json, print_table
 from .history_record import EXIT_CODE_BY_VERDICT, record

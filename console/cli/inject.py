@@ -15,11 +15,12 @@ from console.model.abort_conditions import AbortError, parse_condition
 from console.model.exit_codes import ExitCode
 from console.model.fault import Fault, Injection, InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
-from console.model.own_process import pause_garbage_collection
 from console.model.platform import OpenError, PlatformError
-from console.model.quantity import parse_quantity
-from console.model.text import clean_line, describe_not_found
 from console.session.options import Options
+from console.util.formatting import describe_not_found
+from console.util.own_process import pause_garbage_collection
+from console.util.quantity import parse_quantity
+from console.util.safe_output import clean_line
 
 from .argument_aliases import RenamedOption
 from .common import (
@@ -195,10 +196,29 @@ def inject(
             "or serve a cluster with `sim` and use --docker-host",
             ExitCode.USAGE,
         )
-    request = InjectionRequest(kind, target, parse_params(params, fault), duration, allow_quorum_loss, abort_if)
+    request = InjectionRequest(
+        kind=kind,
+        selector=target,
+        params=parse_params(params, fault),
+        duration_s=duration,
+        allow_quorum_loss=allow_quorum_loss,
+        abort_if=abort_if,
+    )
     if (mistake := _find_mistake(fault, request)) is not None:
         if dry_run:
-            return _print_preview(Preview(kind, (), fault.mechanism, fault.signature, "", 0.0, "", mistake), as_json)
+            return _print_preview(
+                Preview(
+                    kind=kind,
+                    targets=(),
+                    mechanism=fault.mechanism,
+                    signature=fault.signature,
+                    quorum="",
+                    expires_s=0.0,
+                    undo="",
+                    refusal=mistake,
+                ),
+                as_json,
+            )
         raise _build_refusal_failure(mistake)
     options = build_options(**given, detached=dry_run or not stay, own=True, guest=True)
     with nullcontext() if dry_run or options.sim else _keep_watchdog_ready(options):

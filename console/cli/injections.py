@@ -9,9 +9,9 @@ import click
 
 from console.model.exit_codes import ExitCode
 from console.model.fault import Injection, Outcome, Refusal, Revert
-from console.model.own_process import pause_garbage_collection
-from console.model.text import clean_line
 from console.storage import StorageError
+from console.util.own_process import pause_garbage_collection
+from console.util.safe_output import clean_line
 
 from .common import CommandError, T, emit_json, print_table, run_async
 from .standard_streams import set_exit_code

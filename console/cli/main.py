@@ -14,9 +14,11 @@ from click.shell_completion import CompletionItem
 from console import __version__
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.own_process import pause_garbage_collection
-from console.model.text import clean_line, find_nearest, register_environment_secrets
 from console.settings import get_state_dir
+from console.util.formatting import find_nearest
+from console.util.own_process import pause_garbage_collection
+from console.util.safe_output import clean_line
+from console.util.secrets import register_environment_secrets
 
 from .argument_aliases import correct_order, describe_misplaced
 from .standard_streams import SIGPIPE_CODE, ExitDecision, OutputLostError, open_standard_streams

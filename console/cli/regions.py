@@ -8,7 +8,7 @@ import click
 
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
-from console.model.region_health import RegionHealth, RegionState, describe_other_peers, evaluate_regions
+from console.model.health.region_health import RegionHealth, RegionState, describe_other_peers, evaluate_regions
 from console.tikv.region_responses import format_key
 
 from .common import (

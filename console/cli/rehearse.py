@@ -9,9 +9,9 @@ import click
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.session.options import Options
 from console.storage import Database, StorageError
+from console.util.safe_output import clean_line
 
 from .argument_aliases import RenamedOption
 from .common import (

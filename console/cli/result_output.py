@@ -10,8 +10,8 @@ import click
 
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.text import redact_known_secrets
 from console.settings import AlertRoute
+from console.util.secrets import redact_known_secrets
 
 from .common import CommandError, F, build_not_found_failure, build_options
 

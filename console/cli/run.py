@@ -10,9 +10,9 @@ import click
 
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.own_process import pause_garbage_collection
 from console.model.platform import PlatformError
 from console.model.theme_names import THEME_NAMES
+from console.util.own_process import pause_garbage_collection
 
 from .application_options import ApplicationCommand, application_options, build_application_options
 from .common import CommandError, Number, cluster_options, run_async

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
 import click
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
@@ -16,16 +15,18 @@ from console.boundary.toml_text import decode_toml
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import ScratchRecord, check_records, find_running_record, read_record
-from console.model.data_folder import keep_owner
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment
 from console.model.platform import DEFAULT_PLATFORM, PlatformError
 from console.model.scratch import CONFIG_OPTIONS, ScratchSpec, ScratchSpecError, convert_config
-from console.model.text import clean_line, pluralize
 from console.session import scratch_labs
 from console.session.options import Options
 from console.settings import get_state_dir
 from console.storage import StorageError
+from console.util.data_folder import keep_owner
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .common import CommandError, F
 

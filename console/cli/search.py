@@ -10,9 +10,10 @@ from msgspec import to_builtins
 
 from console.model.exit_codes import ExitCode
 from console.model.session_api import UnavailableError
-from console.model.text import clean_line, format_utc_minute
 from console.session.options import Options
 from console.session.text_search import TextSearch
+from console.util.formatting import format_utc_minute
+from console.util.safe_output import clean_line
 
 from .common import (
     ClusterCommand,

@@ -9,8 +9,8 @@ from msgspec import to_builtins
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.model.component import Role
-from console.model.component_health import Condition, evaluate_components
 from console.model.exit_codes import ExitCode
+from console.model.health.component_health import Condition, evaluate_components
 from console.model.platform import PlatformError
 
 from .common import (

@@ -12,7 +12,7 @@ from typing import Any, TextIO
 
 import click
 
-from console.model.text import CleanStream
+from console.util.safe_output import CleanStream
 
 SIGPIPE_CODE = 141  # 128 + SIGPIPE: the code that a shell sees if a command's reader has closed the pipe
 PLAIN_ERROR_HANDLER = "plainer"  # the error handler for characters that an encoding lacks

@@ -12,22 +12,22 @@ from msgspec import to_builtins
 
 from console.experiments.criteria import take_sample
 from console.model.cluster import Store
-from console.model.cluster_level import Level, describe_console_delay, list_open, list_reasons
-from console.model.cluster_status import build_cluster_status
 from console.model.component import (
     PLAIN_ROLES,
     Role,
     natural_sort_key,
 )
-from console.model.component_health import (
+from console.model.exit_codes import ExitCode
+from console.model.health.cluster_level import Level, describe_console_delay, list_open, list_reasons
+from console.model.health.cluster_status import build_cluster_status
+from console.model.health.component_health import (
     ComponentHealth,
     Condition,
     evaluate_components,
     evaluate_member,
     evaluate_store,
 )
-from console.model.exit_codes import ExitCode
-from console.model.health_problems import list_notes
+from console.model.health.health_problems import list_notes
 from console.model.listed_rows import ServiceState
 from console.model.observation import name_engine_source
 from console.model.view import View

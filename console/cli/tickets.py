@@ -13,7 +13,6 @@ from console.boundary.secret_reference import MissingSecretError
 from console.boundary.web_api import ApiError
 from console.extras import load_extra
 from console.model.exit_codes import ExitCode
-from console.model.text import format_utc_minute, format_utc_second, pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.session.tickets import draft_postmortem, write_postmortem
 from console.settings import SettingsError, load_settings
@@ -21,6 +20,7 @@ from console.storage import Database, StorageError
 from console.storage.audit import append
 from console.storage.fault_times import end_reverted_tickets, list_injected_ids
 from console.storage.tickets import TicketError, apply_act, find_ticket, list_entries, list_tickets
+from console.util.formatting import format_utc_minute, format_utc_second, pluralize
 
 from .argument_aliases import RenamedOption
 from .common import CommandError, emit_json, print_table, query_database, run_async
@@ -176,7 +176,7 @@ def save_postmortem(ticket: str, output: str | None, as_json: bool) -> int:
       chaos-console tickets postmortem T3
       chaos-console tickets postmortem T3 --out - | less
     """
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     async def write_draft(db: Database) -> tuple[Ticket, str]:
         if output == "-":
@@ -225,7 +225,7 @@ def open_issue(ticket: str, as_json: bool) -> int:
 
 
 def _apply_act(ticket: str, what: TicketAct, words: tuple[str, ...], as_json: bool) -> int:
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     text = " ".join(words)
 

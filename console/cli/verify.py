@@ -17,11 +17,11 @@ from console.experiments.runs.verification import (
 )
 from console.model.exit_codes import ExitCode
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.storage import Database, audit, runs, started_runs
 from console.storage.labs import EMBEDDED_PREFIX, find_engine_url
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
+from console.util.safe_output import clean_line
 
 from .common import (
     CommandError,
@@ -71,7 +71,7 @@ def verify(run_id: str, docker_host: str | None, confirm: bool, as_json: bool) -
 
 
 async def _confirm_rollback(db: Database, run_id: str, unchecked: int) -> None:
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     run = await runs.find_run(db, run_id)
     await audit.append(db, describe_operator(), "confirm", {"id": run.id if run else run_id, "unchecked": unchecked})
@@ -126,7 +126,7 @@ async def _check_session(
     cluster = session.view().cluster
     lines: list[Any] = check_cluster(cluster)
     if not complete:
-        lines.append(CheckResult("cluster", False, "not all components answered within 15 s"))
+        lines.append(CheckResult("cluster", passed=False, message="not all components answered within 15 s"))
     if run is not None:
         began = run.began_wall
     elif begun is not None:

@@ -6,12 +6,12 @@ import math
 from itertools import pairwise
 
 import msgspec
-from msgspec.structs import replace
 
 from console.model.application import ApplicationReport, ApplicationState, Panic, Period
 from console.model.application_stats import MIN_STALL_S
 from console.model.cluster import Cluster, Interval, SummaryCounters, Workload
 from console.model.observation import Observation
+from console.util.structs import replace
 
 from .workload import MAX_INTERVALS
 

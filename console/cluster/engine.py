@@ -6,18 +6,18 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 import msgspec
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import Role
 from console.model.crash import Crash, CrashLog
-from console.model.finite_number import read_finite
 from console.model.observation import Observation, read_network_event
 from console.model.own_load import is_load_run
-from console.model.text import clean_line
 from console.tikv.names import extract_service_name, guess_role
+from console.util.finite_number import read_finite
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 MAX_EVENTS = 200
 MAX_NOTES = 20
@@ -135,12 +135,12 @@ def fold_event(cluster: Cluster, obs: Observation) -> Cluster:
         return cluster
     service = _find_component(cluster, attributes)
     event = EngineEvent(
-        obs.t,
-        action,
-        str(attributes.get("name", "")),
-        service,
-        _read_number(attributes.get("exitCode")),
-        str(attributes["signal"]) if "signal" in attributes else None,
+        t=obs.t,
+        action=action,
+        container=str(attributes.get("name", "")),
+        service=service,
+        exit_code=_read_number(attributes.get("exitCode")),
+        signal=str(attributes["signal"]) if "signal" in attributes else None,
     )
     instance = cluster.instances.get(service)
     cluster = _add_event(cluster, event)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
-from msgspec.structs import replace
 
 from console.model.application import APPLICATION, REPORT_KIND
 from console.model.cluster import (
@@ -19,10 +18,9 @@ from console.model.cluster import (
     Store,
 )
 from console.model.component import PLAIN_ROLES, Role
-from console.model.component_health import is_stranger
 from console.model.consistency import CheckState, Verdict
 from console.model.crash import CRASH_LOG_KIND
-from console.model.finite_number import read_finite
+from console.model.health.component_health import is_stranger
 from console.model.observation import (
     CHECK,
     CONSOLE,
@@ -39,6 +37,8 @@ from console.model.observation import (
 from console.model.platform import PLATFORM_BY_SOURCE
 from console.model.reads import PAUSE_KIND, READER, ROUND_KIND
 from console.tikv.names import find_role
+from console.util.finite_number import read_finite
+from console.util.structs import replace
 
 from . import application, engine, own_load, pd, reads, servers, workload
 from .servers import add_answer, add_store

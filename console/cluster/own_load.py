@@ -6,12 +6,12 @@ from __future__ import annotations
 import math
 
 import msgspec
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Instance, Interval, SummaryCounters, Workload
 from console.model.component import Role
 from console.model.observation import Observation
 from console.model.own_load import LOAD_COMPONENT, LoadPhase, LoadTick, OwnLoadState, is_load_run
+from console.util.structs import replace
 
 from .servers import MIN_SERVED
 from .workload import MAX_INTERVALS, start_anew
@@ -39,7 +39,13 @@ def fold_state(cluster: Cluster, obs: Observation) -> Cluster:
         )
     if load_instance is None or load_instance.id != state.run:
         load_instance = Instance(
-            LOAD_COMPONENT, LOAD_COMPONENT, Role.LOAD, "running", obs.t, state.run, started_at=obs.t
+            name=LOAD_COMPONENT,
+            service=LOAD_COMPONENT,
+            role=Role.LOAD,
+            state="running",
+            since=obs.t,
+            id=state.run,
+            started_at=obs.t,
         )
         cluster = replace(cluster, instances={**other_instances, LOAD_COMPONENT: load_instance})
         load = _end_load(load)

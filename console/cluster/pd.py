@@ -8,18 +8,17 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.model.cluster import Cluster, Member, PdRegion, PdStore, RegionChange, RegionList, Regions, Store
 from console.model.component import Role
-from console.model.component_health import is_stranger
-from console.model.finite_number import parse_int
-from console.model.health_problems import LEAVING_STATES, is_leaving
+from console.model.health.component_health import is_stranger
+from console.model.health.health_problems import LEAVING_STATES, is_leaving
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import AddressBook, find_component_at, name_by_address
 from console.tikv.pd_responses import find_superseded
+from console.util.finite_number import parse_int
+from console.util.structs import replace
 
 from .servers import add_answer
 
@@ -71,9 +70,11 @@ def _add_change(old_region: PdRegion | None, region: PdRegion, t: float) -> PdRe
     has = {*region.voters, *region.learners}
     change = old_region.change
     if region.leader != old_region.leader and region.leader is not None:
-        change = RegionChange(t, True, old_region.leader, region.leader)
+        change = RegionChange(t, of_leader=True, left=old_region.leader, reached=region.leader)
     elif had != has:
-        change = RegionChange(t, False, min(had - has, default=None), min(has - had, default=None))
+        change = RegionChange(
+            t, of_leader=False, left=min(had - has, default=None), reached=min(has - had, default=None)
+        )
     region = replace(region, change=change)
     return old_region if region == old_region else region
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 
 import msgspec
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster
 from console.model.observation import Observation
 from console.model.reads import MAX_SAMPLED_REGIONS, OwnReads, ReadRound
+from console.util.structs import replace
 
 from .workload import MAX_INTERVALS
 

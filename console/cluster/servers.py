@@ -7,8 +7,6 @@ from collections import Counter
 from collections.abc import Mapping
 from statistics import fmean
 
-from msgspec.structs import replace
-
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.model.cluster import (
@@ -23,11 +21,12 @@ from console.model.cluster import (
     Workload,
 )
 from console.model.component import Role
-from console.model.component_health import Condition, evaluate_components, is_load_running
 from console.model.consistency import CheckPhase, CheckState
+from console.model.health.component_health import Condition, evaluate_components, is_load_running
 from console.model.observation import HttpResponse, Observation, Reach
 from console.tikv.address import name_by_address
 from console.tikv.names import guess_role
+from console.util.structs import replace
 
 from .workload import MAX_INTERVALS, start_anew
 

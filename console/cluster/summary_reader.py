@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from console.model.cluster import Interval, SummaryCounters, YcsbRow
 from console.tikv.ycsb_output import TOTAL_OPERATION, SummaryRow
+from console.util.structs import replace
 
 MIN_INTERVAL_S = 0.05  # two summaries closer than this are the same one, printed twice
 MAX_MEAN_INTERVALS = 300

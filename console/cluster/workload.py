@@ -6,12 +6,9 @@ import re
 from collections.abc import Iterable, Sequence
 from statistics import median
 
-from msgspec.structs import replace
-
 from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS, RECENT_INTERVALS
 from console.model.cluster import ClientErrorBurst, Cluster, Instance, Interval, Workload
 from console.model.observation import Observation
-from console.model.redaction import REDACTED_TEXT
 from console.model.vocabulary import ClientErrorKind
 from console.tikv.address import resolve_component
 from console.tikv.ycsb_output import (
@@ -23,6 +20,8 @@ from console.tikv.ycsb_output import (
     parse_rows,
     strip_line,
 )
+from console.util.redaction import REDACTED_TEXT
+from console.util.structs import replace
 
 from .summary_reader import SummaryReader
 

@@ -18,7 +18,8 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from console.model.consistency import Analysis, Model, Operation, OperationOutcome, Verdict
-from console.model.text import clean_line, join_words, pluralize
+from console.util.formatting import join_words, pluralize
+from console.util.safe_output import clean_line
 
 from .search import NO_VALUE, OutOfBudgetError, StepBudget, find_effect, search_contradiction
 

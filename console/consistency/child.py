@@ -17,9 +17,9 @@ import msgspec
 from console.faults.lab import Lab
 from console.faults.platform import load_platform
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.storage import Database, StorageError
 from console.tikv.tls import TlsError
+from console.util.safe_output import clean_line
 
 from .config import CheckConfig
 

@@ -23,10 +23,11 @@ from console.faults.watchdog_process import open_log
 from console.model.consistency import CheckState
 from console.model.oracles import Oracle
 from console.model.own_load import is_load_run
-from console.model.own_process import build_own_command, build_own_environment
 from console.settings import RecordSettings, Settings
 from console.storage import Database
 from console.storage.check_keys import list_abandoned_keys
+from console.util.own_process import build_own_command, build_own_environment
+from console.util.structs import replace
 
 HISTORY_FOLDER = "histories"
 MAX_LINE_BYTES = 1 << 20
@@ -62,7 +63,15 @@ def build_config(lab: Lab, database: Path, settings: Settings, run_id: str, part
     """Return the configuration of a check of a lab."""
     needed_settings = Settings(tls=settings.tls, map=settings.map, sql=settings.sql)
     return CheckConfig(
-        run_id, parts, lab.id, lab.platform, lab.address, lab.project, str(database), needed_settings, lab.simulated_at
+        run=run_id,
+        parts=parts,
+        lab=lab.id,
+        platform=lab.platform,
+        address=lab.address,
+        project=lab.project,
+        database=str(database),
+        settings=needed_settings,
+        simulated_at=lab.simulated_at,
     )
 
 
@@ -156,7 +165,7 @@ async def remove_abandoned_keys(lab: Lab, db: Database, settings: Settings) -> l
     """
     messages = []
     for run_id, parts, cluster_id in await list_abandoned_keys(db, lab.id):
-        config = msgspec.structs.replace(
+        config = replace(
             build_config(lab, db.path, settings, run_id, parts),
             only_removes=True,
             through_sql=not parts,

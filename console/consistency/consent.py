@@ -9,18 +9,17 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.guard import describe_forbidden
 from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.consistency import CLIENTS, DATABASE_PREFIX, KEY_PREFIX, CheckPreview, CheckRequest
 from console.model.platform import PlatformError
-from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.command_line import read_ycsb_properties
+from console.util.formatting import join_words
+from console.util.structs import replace
 
 MIN_RANGES = 3
 MAX_RANGES = 30

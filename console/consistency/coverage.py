@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
 from console.model.fault import Injection, InjectionState
-from console.model.text import join_words
+from console.util.formatting import join_words
 
 _IN_FORCE = (InjectionState.INTENT, InjectionState.APPLYING, InjectionState.APPLIED, InjectionState.VERIFIED)
 

@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import IO, Any, Self
 
 import msgspec
-from msgspec.structs import replace
 
 from console.boundary.caps import HISTORY_FILE, HISTORY_VALUES, MAX_DEPTH, ExcessError
 from console.model.consistency import Analysis, Model, Operation, OperationOutcome, Verdict
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .checker import DEFAULT_BUDGET, MAX_SHOWN_LENGTH, check_history, is_balance, word_seconds
 from .history_text import HistoryError, list_values, open_text
@@ -166,7 +166,16 @@ class History:
                 operation.key for operation in operations if operation.function == "add"
             }
             starts = [
-                Operation("", "write", initial, OperationOutcome.DONE, START_MOMENT, START_MOMENT, key) for key in keys
+                Operation(
+                    "",
+                    function="write",
+                    value=initial,
+                    outcome=OperationOutcome.DONE,
+                    began=START_MOMENT,
+                    ended=START_MOMENT,
+                    key=key,
+                )
+                for key in keys
             ]
         analysis = check_history([*operations, *starts], self._model, budget, self._format_times, may_overdraw)
         evidence = tuple(operation for operation in analysis.evidence if operation.began != START_MOMENT)
@@ -317,7 +326,17 @@ class History:
         node = completion.node or invocation.node
         node = share(node, node) if type(node) is str else ""
         self.operations.append(
-            Operation(client, function, value, outcome, began, end_index, share(key, key), node, found_values)
+            Operation(
+                client=client,
+                function=function,
+                value=value,
+                outcome=outcome,
+                began=began,
+                ended=end_index,
+                key=share(key, key),
+                node=node,
+                found=found_values,
+            )
         )
 
     def _freeze(self, value: Any, depth: int = 0) -> Any:

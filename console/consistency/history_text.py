@@ -13,7 +13,7 @@ from typing import IO, Any
 
 from console.boundary.caps import HISTORY_EVENT, HISTORY_FILE, MAX_DEPTH
 from console.boundary.text_file import GZIP_MARK, find_encoding, name_binary_format
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .edn import EdnError, decode_edn
 

@@ -9,18 +9,17 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.faults.lab import Lab, read_loop_time
 from console.faults.server_endpoint import open_member_endpoint
 from console.model.consistency import CheckPhase, CheckState, Model, OperationOutcome, Verdict
 from console.model.platform import PlatformError
-from console.model.text import pluralize
 from console.storage import Database, StorageError, audit
 from console.storage.journal import Journal
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
+from console.util.formatting import pluralize
+from console.util.structs import replace
 
 from .child import join_errors, run_child, write_state
 from .config import CONCLUDE_LINE, HISTORY_FOLDER, CheckConfig
@@ -132,7 +131,12 @@ class CheckProcess:
                 if self._keys.sql or model is not Model.BANK
             }
             recorder = self._recorder = Recorder(
-                self._keys.client, config.run, config.parts, self._now, sinks, self._keys.sql
+                client=self._keys.client,
+                run_id=config.run,
+                parts=config.parts,
+                now=self._now,
+                sinks=sinks,
+                bank=self._keys.sql,
             )
             recorder.stale_reads = self._state.stale_reads
             self._state = replace(self._state, phase=CheckPhase.RECORDING, history=str(folder), began=self._now())

@@ -15,12 +15,12 @@ from random import Random
 from typing import Any, Protocol
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.faults.lab import read_loop_time
 from console.model import consistency
 from console.model.consistency import CLIENTS, Analysis, CheckTick, Model, Operation, OperationOutcome, Verdict
 from console.tikv.raw_client import RawResult
+from console.util.structs import replace
 
 from .checker import check_history
 from .keys import RETRY_S, format_prefix
@@ -316,7 +316,15 @@ class Recorder:
 
     def _begin(self, client: int, key: _Key, function: str, value: Any) -> Operation:
         began = self._now()
-        operation = Operation(client, function, value, OperationOutcome.UNKNOWN, began, began, key.name)
+        operation = Operation(
+            client=client,
+            function=function,
+            value=value,
+            outcome=OperationOutcome.UNKNOWN,
+            began=began,
+            ended=began,
+            key=key.name,
+        )
         self._pending_operations[client] = key, operation
         self._sinks[key.model].add_invocation(operation)
         return operation

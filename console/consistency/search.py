@@ -166,7 +166,7 @@ class _Search:
         visited_positions: dict[
             tuple[int, int, Any], tuple[int, ...]
         ] = {}  # each `used` with which a position was reached
-        stack = [self._place_reads(0, 0, None, 0, False)]
+        stack = [self._place_reads(0, 0, None, 0, is_unseen=False)]
         furthest = 0
         while stack and furthest < len(self._certain):
             state = stack.pop()
@@ -186,13 +186,13 @@ class _Search:
         """Yield the state after each write that may come next."""
         first, placed, value, used, is_unseen = state
         if first not in self._needed_indexes:
-            yield self._place_reads(first, placed | 1, value, used, False)
+            yield self._place_reads(first, placed | 1, value, used, is_unseen=False)
         # A plain write would hide an unknown write that nobody has seen, which then need not have been placed.
         fitting_values = (value,) if is_unseen else (value, NO_VALUE)
         for index in self._open_operations[first]:
             saw, new_value = self._effects[index]
             if new_value is not NO_VALUE and saw in fitting_values and not state.has_placed(index):
-                yield self._place_reads(first, placed | 1 << (index - first), new_value, used, False)
+                yield self._place_reads(first, placed | 1 << (index - first), new_value, used, is_unseen=False)
         for (saw, new_value), writes in self._unknown_writes.items():
             self._budget.spend(1)
             if saw in fitting_values and new_value != value:
@@ -200,7 +200,7 @@ class _Search:
                 oldest = next((write for write in writes if not used & write.bit), None)
                 if oldest is not None and oldest.began <= self._certain[first].ended:
                     now_used = used if self._can_repeat else used | oldest.bit
-                    yield self._place_reads(first, placed, new_value, now_used, True)
+                    yield self._place_reads(first, placed, new_value, now_used, is_unseen=True)
 
     def _place_reads(self, first_index: int, placed_mask: int, value: Any, used_mask: int, is_unseen: bool) -> _State:
         """Return this state with every open read placed that fits. A read changes nothing, so that loses no order."""

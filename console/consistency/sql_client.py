@@ -25,12 +25,13 @@ from console.model.component import Role
 from console.model.consistency import ACCOUNTS, DATABASE_PREFIX, OPENING_BALANCE, OperationOutcome, format_database
 from console.model.own_load import RECORD_BYTES
 from console.model.platform import PlatformError
-from console.model.text import SQL_PASSWORD_VARIABLE, clean_line, register_secret
 from console.observe.instance_facts import InstanceFacts
 from console.settings import SqlSettings
 from console.tikv.cluster_identity import ClusterIdentity
 from console.tikv.command_line import find_bound_port
 from console.tikv.raw_client import DEADLINE_S, RawResult
+from console.util.safe_output import clean_line
+from console.util.secrets import SQL_PASSWORD_VARIABLE, register_secret
 
 from .keys import RETRY_S, RemovalError
 

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 from console.model.consistency import CheckState, Verdict
 from console.model.fault_catalogue import FAULTS
 from console.model.fault_outcome import FaultOutcome
-from console.model.text import clean_line, find_nearest
 from console.model.view import Timer
+from console.util.formatting import find_nearest
+from console.util.safe_output import clean_line
 
 if TYPE_CHECKING:
     from console.session.live import Session

@@ -7,8 +7,6 @@ import shlex
 from collections.abc import Callable
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.view import Chapter
@@ -18,6 +16,7 @@ from console.session.options import Options
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
 from console.storage.database import open_database
+from console.util.structs import replace
 
 from .demo_run import DemoRun, store_demo_run
 from .guided_demo import GuidedDemo

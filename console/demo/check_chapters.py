@@ -79,11 +79,11 @@ class ConsistencyChapters:
         if refusal := await self._ensure_running():
             return refusal
         began = self._session.now()
-        self._session.consistency.set_stale_reads(True)
+        self._session.consistency.set_stale_reads(on=True)
         try:
             is_caught = await self._stage.wait_until(self.is_violated, VIOLATION_TIMEOUT_S, skips=False)
         finally:
-            self._session.consistency.set_stale_reads(False)
+            self._session.consistency.set_stale_reads(on=False)
         if is_caught:
             caught = f"The check caught a stale read after {self._session.now() - began:.1f} s."
             self.summary = f"{self.summary} {caught}".strip()

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from msgspec.structs import replace
 
 from console.cli.application_options import ApplicationCommand, application_options, build_application_options
 from console.cli.common import (
@@ -31,8 +30,9 @@ from console.cli.result_output import send_run_report
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
-from console.model.text import clean_line
 from console.settings import get_state_dir
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 if TYPE_CHECKING:
     from console.demo.script import Script
@@ -185,7 +185,7 @@ def demo(
     if tape is not None:
         if is_real_named:
             raise CommandError("a tape is made without waiting, which no real application can follow", ExitCode.USAGE)
-        return _record_tape(tape, script, size, version, target, timeout, **given)
+        return _record_tape(tape, script, size, version, target=target, timeout=timeout, **given)
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)

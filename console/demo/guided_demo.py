@@ -6,26 +6,25 @@ import shlex
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from console.cluster.own_load import has_client, is_serving_load
 from console.model.application import Period
 from console.model.application_stats import describe_lag, find_cluster_return, is_serving, list_cluster_outages
 from console.model.cluster import name_vantage
-from console.model.cluster_level import Level, count_well
-from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import evaluate_components
 from console.model.diagnosis import DiagnosisRun, format_confidence
 from console.model.exit_codes import ExitCode
 from console.model.fault import InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_outcome import build_outcome
+from console.model.health.cluster_level import Level, count_well
+from console.model.health.cluster_status import build_cluster_status, evaluate_shown_regions
+from console.model.health.component_health import evaluate_components
 from console.model.incident import Vantage
 from console.model.session_events import Noted
-from console.model.text import pluralize
 from console.model.vocabulary import FaultWord
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
+from console.util.formatting import pluralize
+from console.util.structs import replace
 
 from . import captions
 from .captions import AudienceGuess
@@ -89,7 +88,7 @@ class GuidedDemo:
         except DemoAbortedError:
             code = ExitCode.INTERRUPTED
         finally:
-            self._session.hide_opinion(False)
+            self._session.hide_opinion(hidden=False)
             results = await self._session.operations.revert_all("the demo has ended", disarm=False)
             self.reverts += results
             if any(r.outcome is not Outcome.COMPLETE for r in results):
@@ -107,7 +106,14 @@ class GuidedDemo:
         )
         if code == ExitCode.INTERRUPTED and is_shown and all(r.outcome is Outcome.COMPLETE for r in self.reverts):
             code = ExitCode.OK
-        return DemoEnd(code, self.deviations, self.reverts, self.skipped, self._options.detect_s, self.fault_s)
+        return DemoEnd(
+            code=code,
+            deviations=self.deviations,
+            reverts=self.reverts,
+            skipped=self.skipped,
+            detect_s=self._options.detect_s,
+            fault_s=self.fault_s,
+        )
 
     async def _watch_kill_switch(self) -> None:
         """End the demo after the kill switch, which has reverted the faults that the demo needs."""
@@ -225,7 +231,7 @@ class GuidedDemo:
         if self._session.application.settings is None and (
             self._session.view().load_on is False or not has_client(self._session.view().cluster)
         ):
-            self._stage.print_line(await self._session.operations.set_load(True))
+            self._stage.print_line(await self._session.operations.set_load(on=True))
         self._has_load = has_client(self._session.view().cluster) or await self._wait_for_foreign_load()
         if not self._has_load:
             self._note_deviation("there is no load, so the demo does not wait for clients")
@@ -305,12 +311,12 @@ class GuidedDemo:
         await self._stage.wait_for_presenter(part)
 
     async def _show_regions(self, part: ScriptChapter) -> None:
-        self._session.watch_regions(True)
+        self._session.watch_regions(is_watching=True)
         try:
             await self._follow_elections()
             await self._stage.wait_for_presenter(part)
         finally:
-            self._session.watch_regions(False)
+            self._session.watch_regions(is_watching=False)
 
     async def _follow_elections(self) -> None:
         """Wait until each region has a leader, and say how many had none."""
@@ -394,7 +400,7 @@ class GuidedDemo:
             self._explanations.append(verdict.fault)
 
     async def _show_diagnosis(self, part: ScriptChapter) -> None:
-        self._session.hide_opinion(False)
+        self._session.hide_opinion(hidden=False)
         if self._session.diagnoser.run is None:
             self._stage.print_line(self._session.diagnose())
         await self._stage.wait_until(

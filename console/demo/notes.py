@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from console.boundary import caps, json_text, text_file
-from console.model.text import clean_line
 from console.model.view import Chapter
+from console.util.safe_output import clean_line
 
 NOTES_FILE_NAME = "demo-notes.json"
 CHECK_PERIOD_S = 0.25

@@ -14,10 +14,12 @@ from console.faults import guard
 from console.model.application import SimulatedKind
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Vantage
-from console.model.text import clean_structure, describe_not_found
 from console.model.view import ChapterFocus
 from console.session import game_master
 from console.settings import MAX_LIMIT
+from console.util.formatting import describe_not_found
+from console.util.safe_output import clean_structure
+from console.util.structs import replace
 
 SCRIPT_FOLDER = Path(__file__).parent / "scripts"
 MAX_READ_S = 600.0  # the longest time that an automatic run may stay at a chapter
@@ -143,7 +145,7 @@ def read_script(path: Path, name: str = "") -> Script:
         tables = clean_structure(
             toml_text.decode_toml(text_file.read_file(path, caps.SETTINGS_FILE), caps.SETTINGS_FILE)
         )
-        return msgspec.structs.replace(_build_script(tables), name=name or path.stem)
+        return replace(_build_script(tables), name=name or path.stem)
     except OSError as error:
         raise ScriptError(f"{path}: {error.strerror}") from error
     except ValueError as error:
@@ -158,9 +160,7 @@ def _build_script(tables: dict[str, Any]) -> Script:
         raise ValueError(f"blast_radius is {script.blast_radius}; it is 1 to {MAX_LIMIT} targets")
     if not isinstance(chapters, list) or not chapters:
         raise ValueError("no chapter; each begins with [[chapter]]")
-    return msgspec.structs.replace(
-        script, chapter=tuple(_build_chapter(n, table) for n, table in enumerate(chapters, 1))
-    )
+    return replace(script, chapter=tuple(_build_chapter(n, table) for n, table in enumerate(chapters, 1)))
 
 
 def _build_chapter(number: int, table: Any) -> ScriptChapter:

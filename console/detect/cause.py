@@ -5,11 +5,10 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, field
 
-from msgspec.structs import replace
-
 from console.model.component import Role
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import Symptom
+from console.util.structs import replace
 
 from .symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Kind, Signal, SymptomRow
 

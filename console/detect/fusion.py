@@ -17,12 +17,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from console.model.cluster_level import STALL_SYMPTOMS
 from console.model.component import Role
+from console.model.health.cluster_level import STALL_SYMPTOMS
 from console.model.incident import Finding, Incident, Vantage
 from console.tikv.names import guess_role
+from console.util.structs import replace
 
 from .cause import SHORT_S, Cause, Episode, Identity
 from .fusion_rules import MatchRule, evaluate_episode

@@ -6,11 +6,10 @@ import math
 from collections.abc import Container
 from typing import ClassVar, Protocol
 
-from msgspec.structs import replace
-
 from console.model.cluster import Cluster, StoreMetrics
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
+from console.util.structs import replace
 
 from .baseline import Baseline
 from .noise import Noise, NoiseReason

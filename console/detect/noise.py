@@ -8,8 +8,8 @@ from functools import cached_property
 
 from console.cluster.pd import OLD_HEARTBEATS_S, is_pd_leader_known
 from console.model.cluster import Cluster, Probe
-from console.model.cluster_level import STALL_SYMPTOMS, is_console_delayed, is_host_busy
-from console.model.component_health import is_waiting_for_scrape, may_wait_for_scrape
+from console.model.health.cluster_level import STALL_SYMPTOMS, is_console_delayed, is_host_busy
+from console.model.health.component_health import is_waiting_for_scrape, may_wait_for_scrape
 from console.model.incident import Finding
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom

@@ -8,11 +8,11 @@ from enum import Enum, Flag, IntEnum, auto
 from functools import partial
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.crash import CRASH_SIGNALS, SIGNAL_BASE
 from console.model.incident import Finding, Vantage
 from console.model.vocabulary import FaultWord, Symptom
+from console.util.structs import replace
 
 
 class EvidenceStrength(IntEnum):
@@ -129,16 +129,30 @@ class SymptomRow(Struct, frozen=True):
 
 
 def _fact(signal: Signal, shows: Kind, template: str) -> SymptomRow:
-    return SymptomRow(EvidenceStrength.FACT, signal, _AS_STATED, shows, _NO_KIND, template)
+    return SymptomRow(
+        strength=EvidenceStrength.FACT,
+        signal=signal,
+        timing=_AS_STATED,
+        shows=shows,
+        follows=_NO_KIND,
+        template=template,
+    )
 
 
 def _hint(signal: Signal, follows: Kind, template: str, timing: Timing = _BY_SAMPLE) -> SymptomRow:
-    return SymptomRow(EvidenceStrength.HINT, signal, timing, _NO_KIND, follows, template)
+    return SymptomRow(
+        strength=EvidenceStrength.HINT, signal=signal, timing=timing, shows=_NO_KIND, follows=follows, template=template
+    )
 
 
 def _complaint(template: str, strength: EvidenceStrength = EvidenceStrength.ECHO) -> SymptomRow:
     return SymptomRow(
-        strength, Signal.CLIENT, _BY_COMPLAINT, Kind.CLIENT_LINK, _RAFT_KINDS | Kind.LOAD, f"the client {template}"
+        strength=strength,
+        signal=Signal.CLIENT,
+        timing=_BY_COMPLAINT,
+        shows=Kind.CLIENT_LINK,
+        follows=_RAFT_KINDS | Kind.LOAD,
+        template=f"the client {template}",
     )
 
 
@@ -171,8 +185,9 @@ SYMPTOMS: Mapping[Symptom, SymptomRow] = {
     Symptom.VIOLATION: _fact(Signal.CLIENT, _NO_KIND, "{other}"),
 
     Symptom.FOREIGN_LOAD: SymptomRow(
-        EvidenceStrength.LOAD, Signal.REQUESTS, _AFTER_RETRIES, Kind.LOAD, _NO_KIND,
-        "the stores [get|got] {value} times the load that our client explains"),
+        strength=EvidenceStrength.LOAD, signal=Signal.REQUESTS, timing=_AFTER_RETRIES, shows=Kind.LOAD,
+        follows=_NO_KIND,
+        template="the stores [get|got] {value} times the load that our client explains"),
 
     Symptom.REFUSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} [refuses|refused] connections"),
     Symptom.CLOSED: _sign(Signal.PORT, _BY_REFUSAL, Kind.OUTAGE, _NO_KIND, "{it} closed an open connection"),

@@ -13,7 +13,7 @@ from console.model.client_stats import (
     Stall,
     Waits,
 )
-from console.model.text import format_duration, pluralize
+from console.util.formatting import format_duration, pluralize
 
 NOT_MEASURED = "What clients felt was not measured."
 OTHERS_NOT_MEASURED = "Other clients were not measured."

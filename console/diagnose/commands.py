@@ -40,7 +40,12 @@ def find_component(name: str, cluster: Cluster) -> KnownComponent:
     network = next((c.networks[0] for c in peers if c.networks), "")
     namespace = next((c.namespace for c in cluster.instances.values()), "")
     return KnownComponent(
-        name, own_instance.name if own_instance else name, cluster.platform, store_id, network, namespace
+        name=name,
+        container=own_instance.name if own_instance else name,
+        platform=cluster.platform,
+        store_id=store_id,
+        network=network,
+        namespace=namespace,
     )
 
 

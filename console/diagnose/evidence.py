@@ -13,9 +13,9 @@ from console.detect.detectors.path import NEARLY_CONSTANT
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, Signal
 from console.model.client_stats import MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster, Store, name_vantage
-from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.component import Role
-from console.model.component_health import is_waiting_for_scrape
+from console.model.health.cluster_level import CLIENT_SYMPTOMS
+from console.model.health.component_health import is_waiting_for_scrape
 from console.model.incident import Finding, Incident
 from console.model.observation import DOCKER, Reach
 from console.model.vocabulary import Symptom

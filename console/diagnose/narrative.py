@@ -10,17 +10,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from console.detect.symptoms import MOMENT_S, SYMPTOMS, EvidenceStrength, describe_finding
 from console.model.client_stats import ClientStats, build_client_stats
 from console.model.cluster import Cluster
-from console.model.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
 from console.model.component import SERVER_ROLES, Role, natural_sort_key
 from console.model.crash import SILENT_END
 from console.model.diagnosis import LASTED_BLANK, Ambiguity, Diagnosis, Hypothesis
 from console.model.fault_catalogue import LOAD_FAULTS
+from console.model.health.cluster_level import CLIENT_SYMPTOMS, STALL_SYMPTOMS, find_lost_majority, is_host_busy
+from console.model.health.region_health import count_leaders
 from console.model.incident import Finding, Incident
-from console.model.region_health import count_leaders
-from console.model.text import format_duration, join_words, pluralize
 from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
 from console.tikv.server_ends import is_silent_end
+from console.util.formatting import format_duration, join_words, pluralize
 
 from .client_words import describe_client_stats
 from .commands import fill_commands, find_component

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from console.detect import Detection
 from console.model.cluster import Cluster
-from console.model.cluster_level import CLIENT_SYMPTOMS
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
+from console.model.health.cluster_level import CLIENT_SYMPTOMS
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import FaultWord

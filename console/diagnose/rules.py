@@ -8,17 +8,17 @@ from __future__ import annotations
 import math
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.detect.detectors.instances import RESTART_S
 from console.detect.symptoms import SYMPTOMS, EvidenceStrength
 from console.model.cluster import Cluster
 from console.model.component import natural_sort_key
-from console.model.component_health import list_components
 from console.model.diagnosis import Hypothesis
+from console.model.health.component_health import list_components
 from console.model.incident import Incident
 from console.model.vocabulary import FaultWord, Symptom
 from console.tikv.names import find_role
+from console.util.structs import replace
 
 from .evidence import (
     UNKNOWN_COMPONENT,
@@ -140,12 +140,12 @@ def _explain_components(
     weights = [math.exp(scored_signature.score - ranked[0].score) for scored_signature in ranked]
     hypotheses = [
         Hypothesis(
-            s.signature.fault,
-            HOST_COMPONENT if s.signature.fault is FaultWord.BUSY_HOST else s.evidence.component,
-            calibrate_confidence(weight / sum(weights), incident, is_settled=not is_open_to_change),
-            s.supporting,
-            s.against,
-            s.signature.adapt_to(s.evidence.clues, cluster.traits).confirm,
+            fault=s.signature.fault,
+            component=HOST_COMPONENT if s.signature.fault is FaultWord.BUSY_HOST else s.evidence.component,
+            confidence=calibrate_confidence(weight / sum(weights), incident, is_settled=not is_open_to_change),
+            supporting=s.supporting,
+            against=s.against,
+            test=s.signature.adapt_to(s.evidence.clues, cluster.traits).confirm,
         )
         for s, weight in zip(ranked[:MAX_HYPOTHESES], weights, strict=False)
     ]

@@ -120,17 +120,17 @@ def measure_run(state: RunState) -> tuple[float | None, float | None, tuple[Crit
     intended, deviated = find_blast_radius(state)
     unintended_components = [c for c in deviated if c not in intended]
     measures = criteria.RunMeasures(
-        state.samples,
-        detection,
-        recovery,
-        len(incidents),
-        len(unintended_components),
-        state.loads,
-        state.effects,
-        state.revert_began,
-        _measure_store_fault(state),
-        state.evaluate_check(),
-        state.application_lag_s,
+        samples=state.samples,
+        detection_s=detection,
+        recovery_s=recovery,
+        incidents=len(incidents),
+        affected=len(unintended_components),
+        loads=state.loads,
+        effects=state.effects,
+        revert_began=state.revert_began,
+        store_fault_s=_measure_store_fault(state),
+        check=state.evaluate_check(),
+        application_lag_s=state.application_lag_s,
     )
     return detection, recovery, tuple(criteria.parse_criterion(c).evaluate(measures) for c in state.experiment.criteria)
 

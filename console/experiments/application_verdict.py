@@ -21,8 +21,8 @@ from console.model.application_stats import (
 from console.model.cluster import Cluster
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome
-from console.model.text import format_duration, join_words
 from console.model.vocabulary import FaultWord
+from console.util.formatting import format_duration, join_words
 
 BUSIEST_STORE = ""  # stands for the store that counts most requests, which leads the application's keys
 MAX_QUOTED_PANICS = 3
@@ -47,8 +47,17 @@ APPLICATION_FAULTS = (
     ApplicationFault("pd-leader-pause", "PD's leader is frozen", FaultWord.PAUSE, "pd-leader"),
     ApplicationFault("pd-leader-partition", "PD's leader is cut off", FaultWord.PARTITION, "pd-leader"),
     ApplicationFault("pd-leader-transfer", "PD's leader is moved", FaultWord.LEADER_TRANSFER, "pd-leader"),
-    ApplicationFault("rolling-restart", "the servers restart in turn", FaultWord.ROLLING_RESTART, "all", False),
-    ApplicationFault("cluster-restart", "the whole cluster is stopped and started", FaultWord.STOP, "all", False, True),
+    ApplicationFault(
+        "rolling-restart", "the servers restart in turn", FaultWord.ROLLING_RESTART, "all", fails_over=False
+    ),
+    ApplicationFault(
+        "cluster-restart",
+        title="the whole cluster is stopped and started",
+        kind=FaultWord.STOP,
+        selector="all",
+        fails_over=False,
+        needs_scratch=True,
+    ),
 )
 
 

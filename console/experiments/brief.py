@@ -8,12 +8,13 @@ from typing import NamedTuple
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.experiment import CONTEXT_LABELS, Experiment, Step
-from console.model.finite_number import read_finite
 from console.model.run_behaviour import format_number
-from console.model.text import clean_line, format_utc, pluralize, strip_unprintable
 from console.model.view import Mode
 from console.storage import Database, runs, tickets, watch_news
 from console.storage.runs import StoredRun
+from console.util.finite_number import read_finite
+from console.util.formatting import format_utc, pluralize
+from console.util.safe_output import clean_line, strip_unprintable
 
 DEFAULT_ABORT = "monitoring is stale (always)"  # the condition of an experiment that names none of its own
 

@@ -13,7 +13,7 @@ from console.model.campaign import STOP_ON, Axes, Budget, Campaign, CampaignItem
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, SteadyStateLimits
 from console.model.fault_catalogue import FAULTS
-from console.model.text import find_nearest
+from console.util.formatting import find_nearest
 
 from . import library
 from .parser import ExperimentDocument, FileProblem, ReadingError, read_document
@@ -132,13 +132,13 @@ class _Validator:
         if len(items) > MAX_ITEMS:
             self.add_problem("experiments", f"{len(items)} runs with their matrix; at most {MAX_ITEMS}")
         return Campaign(
-            str(title),
-            str(description),
-            tuple(order_items(items)),
-            budget,
-            self._read_stop_on(),
-            self.document.source,
-            digest,
+            title=str(title),
+            description=str(description),
+            items=tuple(order_items(items)),
+            budget=budget,
+            stop_on=self._read_stop_on(),
+            source=self.document.source,
+            digest=digest,
         )
 
     def _check_fields(self, path: str, table: Any, allowed_fields: Sequence[str]) -> Mapping[str, Any]:
@@ -187,7 +187,11 @@ class _Validator:
         experiment = self._find_experiment(
             path, references[0], library_only="name" in entry_fields and isinstance(entry, dict)
         )
-        return [] if experiment is None else self._build_variants(path, location, experiment, matrix, repeat, budget)
+        return (
+            []
+            if experiment is None
+            else self._build_variants(path, location, e=experiment, matrix=matrix, repeat=repeat, budget=budget)
+        )
 
     def _build_variants(
         self, path: str, location: str, e: Experiment, matrix: Matrix, repeat: int, budget: Budget

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 FieldProblem = tuple[str, str]  # the field's path, as in `method/0/provider`, and a message
 

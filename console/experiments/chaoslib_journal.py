@@ -158,7 +158,14 @@ def _build_revert_activity(mark: RunMark) -> PlayedActivity:
     """Return the console's own revert as the rollback activity that the library's files have for it."""
     provider = {"type": "python", "module": "console.experiments.chaostoolkit.actions", "func": "revert_all"}
     activity = {"type": "action", "name": mark.what, "provider": provider}
-    return PlayedActivity("rollbacks", activity, mark.message == Outcome.COMPLETE, mark.message, mark.t, mark.t)
+    return PlayedActivity(
+        "rollbacks",
+        activity=activity,
+        succeeded=mark.message == Outcome.COMPLETE,
+        message=mark.message,
+        began=mark.t,
+        ended=mark.t,
+    )
 
 
 def _build_entry(run: Run, played_activity: PlayedActivity, zero: float) -> dict[str, Any]:

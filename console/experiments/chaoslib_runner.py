@@ -20,8 +20,9 @@ from typing import Any
 from msgspec import to_builtins
 
 from console.model.experiment import HypothesisState, ProbeResult, Runtime, Sample
-from console.model.own_process import build_own_command, build_own_environment
-from console.model.text import clean_line, register_secret
+from console.util.own_process import build_own_command, build_own_environment
+from console.util.safe_output import clean_line
+from console.util.secrets import register_secret
 
 from .run_state import RunInterruptedError
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from console.model.text import MIN_SECRET_LENGTH
+from console.util.secrets import MIN_SECRET_LENGTH
 
 REDACTED_TEXT = "[redacted]"
 _SECRET_NAME_PATTERN = re.compile(

@@ -13,9 +13,9 @@ from console.model.client_stats import measure_present_stall
 from console.model.cluster import BEST_COUNTERS, Cluster
 from console.model.consistency import CheckState, Verdict
 from console.model.experiment import CriterionVerdict, MeasuredLoad, RunEffects, Sample, SteadyStateLimits
+from console.model.health.region_health import MoveSeries, hash_placement
 from console.model.incident import Incident
 from console.model.oracles import Oracle, OracleResult
-from console.model.region_health import MoveSeries, hash_placement
 
 from .run_conditions import describe_bad_sight
 

@@ -16,8 +16,8 @@ from msgspec import Struct
 from console.model import abort_conditions
 from console.model.experiment import ENVIRONMENTS, EXPERIMENT_TYPES
 from console.model.fault_catalogue import FAULTS
-from console.model.text import clean_line, strip_unprintable
 from console.tikv.names import ROLES_BY_SELECTOR
+from console.util.safe_output import clean_line, strip_unprintable
 
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN

@@ -143,7 +143,9 @@ class FileRollbacks:
             result = str(error)
             outcome = Outcome.FAILED
         complete = outcome is Outcome.COMPLETE
-        self._state.played[number] = PlayedActivity("rollbacks", step.raw, complete, result, began, self._context.now())
+        self._state.played[number] = PlayedActivity(
+            "rollbacks", activity=step.raw, succeeded=complete, message=result, began=began, ended=self._context.now()
+        )
         await self._context.sleep(after)
         self._mark("rollback", f"{step.name}: {outcome.value}{f', {result}' if result else ''}")
         return Revert("", "rollback", step.name, outcome, result or "done")

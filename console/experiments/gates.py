@@ -32,12 +32,15 @@ def evaluate_mandatory_gates(
     state: RunState, verdicts: Sequence[CriterionVerdict], run_ending: RunEnding | None = None
 ) -> tuple[GateResult, ...]:
     """Return the five gates that decide whether a run counts."""
-    return (
-        GateResult("Rollback Complete", True, *_evaluate_rollback(state, run_ending)),
-        GateResult("No Data Corruption", True, *_evaluate_data(state, run_ending)),
-        GateResult("Hypothesis Tested", True, *_evaluate_hypothesis(state, verdicts, run_ending)),
-        GateResult("Blast Radius Measured", True, *_evaluate_measurement(state, run_ending)),
-        GateResult("Safety Observed", True, *_evaluate_safety(run_ending)),
+    results = {
+        "Rollback Complete": _evaluate_rollback(state, run_ending),
+        "No Data Corruption": _evaluate_data(state, run_ending),
+        "Hypothesis Tested": _evaluate_hypothesis(state, verdicts, run_ending),
+        "Blast Radius Measured": _evaluate_measurement(state, run_ending),
+        "Safety Observed": _evaluate_safety(run_ending),
+    }
+    return tuple(
+        GateResult(name, mandatory=True, passed=passed, message=message) for name, (passed, message) in results.items()
     )
 
 
@@ -48,10 +51,18 @@ def evaluate_all_gates(
     experiment = state.experiment
     return (
         *evaluate_mandatory_gates(state, verdicts, run_ending),
-        GateResult("Repeatability", False, bool(experiment.source), run_ending.rerun_command or experiment.source),
-        GateResult("Automation Ready", False, True, "headless, with an exit code"),
         GateResult(
-            "Monitoring Captured", False, bool(run_ending.record), run_ending.record or "no flight record was kept"
+            "Repeatability",
+            mandatory=False,
+            passed=bool(experiment.source),
+            message=run_ending.rerun_command or experiment.source,
+        ),
+        GateResult("Automation Ready", mandatory=False, passed=True, message="headless, with an exit code"),
+        GateResult(
+            "Monitoring Captured",
+            mandatory=False,
+            passed=bool(run_ending.record),
+            message=run_ending.record or "no flight record was kept",
         ),
     )
 

@@ -11,12 +11,12 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Interval, StoreMetrics
-from console.model.component_health import list_serving_stores
 from console.model.experiment import MeasuredLoad, Step
+from console.model.health.component_health import list_serving_stores
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 OVERLOAD_KIND = FaultWord.OVERLOAD
 PERCENT_ARGUMENT = "percent_of_peak"
@@ -224,7 +224,14 @@ class LoadRamp:
                 raise LoadNotMeasuredError("the stores answered no requests")
             self._peak = reached_ops
         offered_ops = None if step.peak else self._offered_ops
-        load = MeasuredLoad(step.name, step.percent, offered_ops, reached_ops, client.latency_ms, client.errors_percent)
+        load = MeasuredLoad(
+            step=step.name,
+            percent=step.percent,
+            offered=offered_ops,
+            reached=reached_ops,
+            latency_ms=client.latency_ms,
+            errors_percent=client.errors_percent,
+        )
         self._loads.append(load)
         return load
 

@@ -52,7 +52,14 @@ def measure_outage(samples: Sequence[Sample]) -> RunOutage | None:
             low = low + seconds
             lost_ops = lost_ops + (before - ops) * seconds
             none += seconds if ops == 0 else 0.0
-    return RunOutage(none, low, lost_ops, before, measure_load_stall(intervals, before).longest_s, longest_gap)
+    return RunOutage(
+        none_s=none,
+        low_s=low,
+        lost=lost_ops,
+        baseline=before,
+        longest_s=measure_load_stall(intervals, before).longest_s,
+        longest_gap_s=longest_gap,
+    )
 
 
 def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
@@ -70,7 +77,15 @@ def _measure_read_stall(samples: Sequence[Sample]) -> RunOutage | None:
         stalled_until = sample.t
     if not lengths:
         return None
-    return RunOutage(sum(lengths), sum(lengths), 0.0, 0.0, max(lengths), max(lengths), is_by_reads=True)
+    return RunOutage(
+        none_s=sum(lengths),
+        low_s=sum(lengths),
+        lost=0.0,
+        baseline=0.0,
+        longest_s=max(lengths),
+        longest_gap_s=max(lengths),
+        is_by_reads=True,
+    )
 
 
 def find_outage(samples: Sequence[Sample]) -> RunOutage | None:

@@ -16,8 +16,8 @@ from console.model.experiment import Experiment, PlayedActivity, RunMark, Step
 from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.model.measures import describe_load
 from console.model.oracles import Oracle
-from console.model.text import pluralize
 from console.observe.supervised_source import run_meanwhile
+from console.util.formatting import pluralize
 
 from . import criteria
 from .file_phases import FileHypothesis, FileRollbacks
@@ -79,7 +79,7 @@ class Execution:
         if not completed:
             state.interrupted = state.interrupted or "ended before the run did"
         if state.check is not None and state.experiment.stale_reads:
-            self._context.set_stale_reads(False)
+            self._context.set_stale_reads(on=False)
         has_reverted = await self._revert()
         if completed and not state.has_destroyed_lab:
             await self._file.evaluate_after()
@@ -377,7 +377,9 @@ class Execution:
 
     def _record_activity(self, step: Step, start: tuple[int, float], message: str, succeeded: bool = True) -> None:
         number, began = start
-        self.state.played[number] = PlayedActivity("method", step.raw, succeeded, message, began, self._context.now())
+        self.state.played[number] = PlayedActivity(
+            "method", activity=step.raw, succeeded=succeeded, message=message, began=began, ended=self._context.now()
+        )
 
     async def _run_step(self, step: Step) -> bool:
         """Run one step; return False if the method cannot go on."""
@@ -453,7 +455,7 @@ class Execution:
         state.began = called_at if state.began is None else state.began
         self._ramp.begin(SETTLE_S)
         if state.check is not None and state.experiment.stale_reads:
-            self._context.set_stale_reads(True)
+            self._context.set_stale_reads(on=True)
         weight = describe_load(before, (i.component for i in result))
         until_then = f"; until then {weight}" if weight else ""
         self._add_mark("injected", f"{step.kind} on {', '.join(i.component for i in result)}{until_then}")

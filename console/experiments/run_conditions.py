@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from statistics import median
 
 from console.model.cluster import Cluster, Workload
-from console.model.cluster_level import (
+from console.model.experiment import Sample
+from console.model.health.cluster_level import (
     STARVED_S,
     UNKNOWN_STATE,
     describe_console_delay,
@@ -14,8 +15,7 @@ from console.model.cluster_level import (
     is_console_starved,
     is_unobservable,
 )
-from console.model.experiment import Sample
-from console.model.finite_number import parse_int
+from console.util.finite_number import parse_int
 
 EDGE_SAMPLES = 3  # the fewest whose median is not one odd second
 MAX_RATE_RATIO = 1.25  # between two rates that count as the same

@@ -9,12 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-import msgspec
-
 from console.detect.crashes import OrderedEnd, list_ordered_ends
 from console.model.cluster import ClientErrorBurst, Cluster, Store
 from console.model.component import Role
-from console.model.component_health import Condition, evaluate_components
 from console.model.consistency import CheckState
 from console.model.crash import Crash
 from console.model.experiment import (
@@ -32,11 +29,13 @@ from console.model.experiment import (
 )
 from console.model.fault import DURATION_OVER, Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
-from console.model.health_problems import find_health_problems, is_leaving
+from console.model.health.component_health import Condition, evaluate_components
+from console.model.health.health_problems import find_health_problems, is_leaving
 from console.model.incident import Incident
 from console.model.measures import measure_store_cpu
-from console.model.quantity import parse_size
 from console.model.vocabulary import ClientErrorKind
+from console.util.quantity import parse_size
+from console.util.structs import replace
 
 
 class EffectWatch:
@@ -276,7 +275,7 @@ class RunState:
         analysis = self.check.evaluate_window(
             math.inf if self.began is None else self.began, math.inf if self.revert_began is None else self.revert_began
         )
-        return msgspec.structs.replace(self.check, analysis=analysis)
+        return replace(self.check, analysis=analysis)
 
     @property
     def effects(self) -> RunEffects:

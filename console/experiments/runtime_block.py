@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from console.model.experiment import HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES, Runtime, Step
-from console.model.text import find_nearest
+from console.util.formatting import find_nearest
 
 FieldProblem = tuple[str, str]
 _BY_OLD_NAME = {"continously": "continuously"}  # the released command still accepts this spelling

@@ -9,8 +9,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.boundary import text_file
 from console.boundary.shapes import read_mapping
 from console.model import abort_conditions
@@ -26,9 +24,10 @@ from console.model.experiment import (
     Step,
 )
 from console.model.fault_catalogue import FAULTS
-from console.model.quantity import parse_quantity
 from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
-from console.model.text import find_nearest
+from console.util.formatting import find_nearest
+from console.util.quantity import parse_quantity
+from console.util.structs import replace
 
 from . import criteria, load_ramp
 from .chaoslib_secrets import is_secret

@@ -6,13 +6,12 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.fault import Injection, InjectionEvent
 from console.model.own_load import is_load_run
 from console.model.platform import PlatformError
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock
+from console.util.structs import replace
 
 from .kind import FaultKind, NoEffectError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time

@@ -12,10 +12,11 @@ from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
-from console.model.text import clean_line, join_words
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import PD_API, PD_PORT, AddressBook
 from console.tikv.pd_client import read_cluster_id
+from console.util.formatting import join_words
+from console.util.safe_output import clean_line
 
 from .lab import Lab
 

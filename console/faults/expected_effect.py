@@ -6,14 +6,14 @@ import math
 from collections.abc import Callable, Mapping
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster
 from console.model.fault import Effect, Fault
 from console.model.fault_catalogue.resource import MIN_FREE_MB
-from console.model.health_problems import SMALL_VOLUME_BYTES, find_reserve
-from console.model.quantity import format_size, parse_size
+from console.model.health.health_problems import SMALL_VOLUME_BYTES, find_reserve
 from console.model.vocabulary import FaultWord
+from console.util.quantity import format_size, parse_size
+from console.util.structs import replace
 
 OFFERED_SHARE = 0.25  # of the present use: a process does with less by batching
 MIN_LOOPS_A_CORE = 2  # of the CPU limit: they use it up in half of each period
@@ -77,7 +77,7 @@ def predict_effect(fault: Fault, params: Mapping[str, float], use: TargetUse) ->
         effect = replace(effect, text=f"{effect.text}. {HIDDEN_DISK}")
     if use.leads_nothing and fault.kind in _SLOWING_FAULTS:
         idle = f"{use.name} leads no region, so clients will hardly feel this"
-        return Effect("; ".join(filter(None, (idle, effect.text))), False, effect.offer)
+        return Effect("; ".join(filter(None, (idle, effect.text))), is_felt=False, offer=effect.offer)
     return effect
 
 
@@ -97,8 +97,8 @@ def _compare_limit(fault: Fault, params: Mapping[str, float], component: str, us
     two_digits = float(f"{usage * OFFERED_SHARE:.2g}")
     offered_value = max(param.low, two_digits // 1)
     if offered_value > usage:
-        return Effect(f"{present}, so no value is expected to have an effect; raise the load first", False)
-    return Effect(f"{present}, so little or no effect is expected", False, {param.name: offered_value})
+        return Effect(f"{present}, so no value is expected to have an effect; raise the load first", is_felt=False)
+    return Effect(f"{present}, so little or no effect is expected", is_felt=False, offer={param.name: offered_value})
 
 
 def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
@@ -110,11 +110,13 @@ def _predict_stress(fault: Fault, params: Mapping[str, float], use: TargetUse) -
     present = f"{use.name} may use {limit:g} of {use.cores} cores"
     needed_loops = math.ceil(limit * MIN_LOOPS_A_CORE)
     if use.cores < needed_loops:
-        return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", False)
+        return Effect(f"{present}, so no value is expected to have an effect; the fault `cpu` has one", is_felt=False)
     if workers >= needed_loops:
         return Effect(f"{present}, so it will feel {workers:g} loops, if the host has idle cores for them")
     offer = {"workers": float(min(2 * needed_loops, fault.params[0].high))}
-    return Effect(f"{present}, and {workers:g} loops leave it enough; little or no effect is expected", False, offer)
+    return Effect(
+        f"{present}, and {workers:g} loops leave it enough; little or no effect is expected", is_felt=False, offer=offer
+    )
 
 
 def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) -> Effect:
@@ -126,7 +128,7 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
         reason = f"a store refuses writes only when its disk is full, and {MIN_FREE_MB} MB always stay free"
         return Effect(
             f"no value is expected to have an effect: with a capacity of {format_size(use.capacity_bytes)} {reason}",
-            False,
+            is_felt=False,
         )
     reserve = find_reserve(use.capacity_bytes)
     present = f"this fills {min(1.0, size / free):.0%} of the {format_size(free)} that {use.name} has free"
@@ -136,7 +138,9 @@ def _predict_fill(_fault: Fault, params: Mapping[str, float], use: TargetUse) ->
     left_bytes = (reserve + MIN_FREE_MB * BYTES_PER_MIB) / 2
     offer = {"megabytes": float(math.ceil((free - left_bytes) / BYTES_PER_MIB))}
     return Effect(
-        f"{present}, and it refuses writes only below {format_size(reserve)}; no effect is expected", False, offer
+        f"{present}, and it refuses writes only below {format_size(reserve)}; no effect is expected",
+        is_felt=False,
+        offer=offer,
     )
 
 

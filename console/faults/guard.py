@@ -9,17 +9,17 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster, is_instance_source
 from console.model.component import VOTING_ROLES, Role
-from console.model.component_health import Condition, evaluate_component, is_stranger
 from console.model.fault import Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import BACKGROUND_KINDS
-from console.model.health_problems import describe_unlisted, list_unlisted
-from console.model.text import pluralize
+from console.model.health.component_health import Condition, evaluate_component, is_stranger
+from console.model.health.health_problems import describe_unlisted, list_unlisted
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, MISSING_PERMISSION, InstanceFacts
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
+from console.util.formatting import pluralize
+from console.util.structs import replace
 
 from .replica_shortage import ReplicaShortage
 

@@ -57,12 +57,30 @@ class InjectionPlanner:
     async def preview(self, request: InjectionRequest, read_cluster: ClusterReader) -> Preview:
         """Return what the request would do and whether the guard allows it. Raises PlatformError."""
         if (kind := self._choose_kind(request)) is None:
-            return Preview(request.kind, (), "", "", "", 0.0, "", self._refuse_unknown_kind(request.kind))
+            return Preview(
+                kind=request.kind,
+                targets=(),
+                mechanism="",
+                signature="",
+                quorum="",
+                expires_s=0.0,
+                undo="",
+                refusal=self._refuse_unknown_kind(request.kind),
+            )
         try:
             situation = await self._wait_for_replicas(kind, request, read_cluster)
         except SelectorError as error:
             refusal = Refusal("BAD_SELECTOR", str(error))
-            return Preview(request.kind, (), kind.spec.mechanism, kind.spec.signature, "", 0.0, "", refusal)
+            return Preview(
+                kind=request.kind,
+                targets=(),
+                mechanism=kind.spec.mechanism,
+                signature=kind.spec.signature,
+                quorum="",
+                expires_s=0.0,
+                undo="",
+                refusal=refusal,
+            )
         cluster = situation.cluster
         undos: list[Undo] = []
         slows_store = kind.slows_store and any(t.role is not Role.PD for t in situation.targets)
@@ -104,14 +122,17 @@ class InjectionPlanner:
         """Return the effect on the target that will feel it least. Raises PlatformError."""
         stores = sum(c.role is Role.STORE for c in situation.instances)
         if situation.fault.kind == FaultWord.SHUFFLE_REGION and stores <= situation.placement.fewest_voters:
-            return Effect(f"No effect is to be expected: each of the {stores} stores holds every region.", False)
+            return Effect(
+                f"No effect is to be expected: each of the {stores} stores holds every region.", is_felt=False
+            )
         if (
             len(situation.targets) == len(situation.far_side) == 1
             and stores > 2
             and situation.targets[0].role is Role.STORE
         ):
             return Effect(
-                "Usually nothing shows: both sides reach the other stores, so every region has a majority.", False
+                "Usually nothing shows: both sides reach the other stores, so every region has a majority.",
+                is_felt=False,
             )
         effects = []
         for target in situation.targets:

@@ -9,17 +9,17 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar, Generic, NotRequired, cast
 
 from msgspec import Struct
-from msgspec.structs import replace
 from typing_extensions import TypedDict, TypeVar
 
 from console.model.cluster import Cluster
 from console.model.component import Role
 from console.model.fault import Availability, Fault, Injection
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.store_return import StoreSigns, find_missing_sign
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
+from console.util.structs import replace
 
 from .lab import Lab
 from .pd.admin import find_leader
@@ -27,9 +27,9 @@ from .pd.admin import find_leader
 T = TypeVar("T")
 LabT = TypeVar("LabT", bound=Lab)
 NOT_IN_SCRATCH = Availability(
-    False,
-    "it can destroy data, so it is offered only in a scratch lab, which the console has made for itself",
-    "chaos-console up --scratch",
+    ok=False,
+    reason="it can destroy data, so it is offered only in a scratch lab, which the console has made for itself",
+    remedy="chaos-console up --scratch",
 )
 _ROLES_BY_CUT: Mapping[str, tuple[Role, ...]] = {
     FaultWord.ISOLATE_PD: (Role.PD,),
@@ -163,7 +163,7 @@ class FaultKind(ABC, Generic[LabT, UndoT]):
 
     async def check_availability(self, lab: LabT) -> Availability:
         """Return whether this kind can work in this lab."""
-        return Availability(True)
+        return Availability(ok=True)
 
     @abstractmethod
     async def plan(self, lab: LabT, target: InstanceFacts, spec: InjectionSpec) -> UndoT:
@@ -293,22 +293,22 @@ async def _read_start_on_pd_clock(lab: Lab, facts: InstanceFacts) -> float | Non
 async def _check_with_pd(lab: Lab, facts: InstanceFacts) -> Check:
     row = await lab.pd_queries.find_store(facts.service)
     if row is None:
-        return Check(True, f"PD's state of {facts.service} could not be read, so it was not checked")
+        return Check(ok=True, message=f"PD's state of {facts.service} could not be read, so it was not checked")
     beat_ns = parse_int(row["last_heartbeat"])
     heard_at = beat_ns / 1e9 if beat_ns else None
     signs = StoreSigns(str(row["state"]), await _read_start_on_pd_clock(lab, facts), heard_at)
     if missing := find_missing_sign(signs):
-        return Check(False, f"{facts.service}: {missing}", final=False)
+        return Check(ok=False, message=f"{facts.service}: {missing}", final=False)
     heard = f", heard at {datetime.fromtimestamp(signs.heard_at, UTC):%H:%M:%S}Z" if signs.heard_at else ""
-    return Check(True, f"PD reports {facts.service} as {signs.pd_state}{heard}")
+    return Check(ok=True, message=f"PD reports {facts.service} as {signs.pd_state}{heard}")
 
 
 async def check_running(lab: Lab, undo: InstanceUndo) -> list[Check]:
     """Check that an instance has recovered: it runs, answers on its own port, and PD reports its store as Up."""
     facts = await require_instance(lab, undo)
     if not facts.running or facts.paused or facts.state == "restarting":
-        return [Check(False, f"{facts.service} is {facts.state_text}", final=False)]
-    checks = [Check(True, f"{facts.service} is running (since {facts.started_at[:19]}Z)")]
+        return [Check(ok=False, message=f"{facts.service} is {facts.state_text}", final=False)]
+    checks = [Check(ok=True, message=f"{facts.service} is running (since {facts.started_at[:19]}Z)")]
     ok, message = await lab.check_health(facts)
     checks.append(Check(ok, message, final=ok))
     if undo.get("role") == "store" and ok:

@@ -11,8 +11,6 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.fault import DETACHED_OWNER, Availability, Fault, Injection, Refusal
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
@@ -20,6 +18,7 @@ from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
 from console.storage.journal import Journal, acknowledge_damages, list_unacknowledged_damages
 from console.storage.labs import EMBEDDED_PREFIX, read_arming, set_disarmed
+from console.util.structs import replace
 
 from .kind import NOT_IN_SCRATCH, FaultKind
 from .lab import Lab
@@ -51,7 +50,7 @@ class Preflights:
         responses = await asyncio.gather(*(self._check_host(kind, host) for host in selected_hosts))
         failed = [a for a in responses if not a.ok]
         works = not failed if hosts else len(failed) < len(responses)
-        return failed[0] if failed and not works else Availability(True)
+        return failed[0] if failed and not works else Availability(ok=True)
 
     async def _check_host(self, kind: str, host: str) -> Availability:
         """Return whether one kind works on a host. If the check failed, the next call repeats it."""
@@ -69,7 +68,7 @@ class Preflights:
                 return await kind.check_availability(self._lab.at_host(host))
         except (PlatformError, TimeoutError) as error:
             reason = str(error) or f"{self._lab.controller} did not answer in time"
-            return Availability(False, f"{_FAILURE_PREFIX}: {reason}")
+            return Availability(ok=False, reason=f"{_FAILURE_PREFIX}: {reason}")
 
 
 @dataclass
@@ -138,19 +137,21 @@ class LabControl:
 
     async def list_availability(self) -> dict[str, Availability]:
         """Return for each kind whether it works in this lab; determined once, then remembered."""
-        missing = {word: Availability(False, reason) for word, reason in get_platform(self.lab).missing.items()}
+        missing = {
+            word: Availability(ok=False, reason=reason) for word, reason in get_platform(self.lab).missing.items()
+        }
         available = {**await self._preflights.check_all(), **missing}
         if find_own_load(self.lab) is not None:
-            available |= dict.fromkeys(OWN_LOAD_KINDS, Availability(True))
+            available |= dict.fromkeys(OWN_LOAD_KINDS, Availability(ok=True))
         return available
 
     async def check_availability(self, kind: str, hosts: Collection[str] = ()) -> Availability:
         """Return whether one kind works on all of these hosts, or without them on any; for most kinds, that takes far
         less than checking all."""
         if kind in OWN_LOAD_KINDS and find_own_load(self.lab) is not None:
-            return Availability(True)
+            return Availability(ok=True)
         if kind not in get_platform(self.lab).kinds:
-            return Availability(False, get_platform(self.lab).missing[kind])
+            return Availability(ok=False, reason=get_platform(self.lab).missing[kind])
         return await self._preflights.check(kind, hosts)
 
     async def refresh(self) -> None:
@@ -174,7 +175,7 @@ class LabControl:
         """Refuse injections until somebody arms the lab again, even if the journal cannot be written."""
         self.disarmed = f"{reason} (by {self.policy.who})"
         with contextlib.suppress(StorageError):
-            await set_disarmed(self.db, self.lab.id, True, reason, self.policy.who)
+            await set_disarmed(self.db, self.lab.id, disarmed=True, reason=reason, actor=self.policy.who)
         await self.record_action("disarm", reason=reason)
         self.registry.changed()
 
@@ -185,7 +186,7 @@ class LabControl:
         if self.policy.read_only:
             return Refusal("READ_ONLY", f"this console is read-only: {self.policy.read_only}")
         try:
-            await set_disarmed(self.db, self.lab.id, False, reason.strip(), self.policy.who)
+            await set_disarmed(self.db, self.lab.id, disarmed=False, reason=reason.strip(), actor=self.policy.who)
             await acknowledge_damages(self.db, self.policy.who, reason.strip())
         except StorageError as error:
             return Refusal("NO_JOURNAL", str(error))

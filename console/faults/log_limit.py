@@ -12,10 +12,10 @@ from typing import Final
 
 from console.model.component import Role
 from console.model.fault import Injection
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
-from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
+from console.util.formatting import pluralize
 
 from .kind import Check, LogLimitPlan, SettingsUndo, SnapshotCount
 from .lab import Lab, read_loop_time

@@ -103,8 +103,10 @@ class OwnLoadKind(FaultKind[Lab, OwnLoadUndo]):
 
     async def verify(self, lab: Lab, undo: OwnLoadUndo) -> list[Check]:
         if _is_in_force(lab, undo):
-            return [Check(False, f"the load still carries out {self.spec.kind}", final=False)]
-        return [Check(True, "the second client is gone" if undo["threads"] else "the load sends requests again")]
+            return [Check(ok=False, message=f"the load still carries out {self.spec.kind}", final=False)]
+        return [
+            Check(ok=True, message="the second client is gone" if undo["threads"] else "the load sends requests again")
+        ]
 
     def describe_revert(self, undo: OwnLoadUndo) -> str:
         return "the second client is ended" if undo["threads"] else "the load is told to go on"

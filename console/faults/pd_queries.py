@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from console.model.cluster_level import DEFAULT_REPLICAS
 from console.model.component import Role
+from console.model.health.cluster_level import DEFAULT_REPLICAS
 from console.model.platform import PlatformError
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import AddressBook, find_component_at

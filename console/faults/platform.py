@@ -16,8 +16,8 @@ from msgspec import Struct, field
 from console.model.exit_codes import ExitCode
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import DEFAULT_PLATFORM, OpenError, PlatformError, import_platform, list_platform_names
-from console.model.text import clean_line
 from console.settings import Settings
+from console.util.safe_output import clean_line
 
 from .kind import FaultKind, LabT
 from .lab import Lab
@@ -128,7 +128,9 @@ class Platform(ABC, Generic[LabT]):
         """Check what the console needs here, for `doctor`. Raises OpenError, PlatformError, TlsError."""
         lab = await self.find_lab(LabSelector(address, settings=settings))
         try:
-            return [DoctorCheck(lab.platform, True, f"{len(await lab.list_instances())} components at {address}")]
+            return [
+                DoctorCheck(lab.platform, ok=True, message=f"{len(await lab.list_instances())} components at {address}")
+            ]
         finally:
             await lab.disconnect()
 

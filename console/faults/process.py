@@ -83,7 +83,7 @@ class SignalHooks:
 
     async def check_availability(self, lab: Lab) -> Availability:
         """Return whether the console may send signals in this lab."""
-        return Availability(True)
+        return Availability(ok=True)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         """Return what the platform needs for the revert. Raises PlatformError if there could be none."""

@@ -7,11 +7,10 @@ import contextlib
 from collections.abc import Callable
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.fault import Injection, InjectionEvent, InjectionState, Revert
 from console.storage import StorageError
 from console.storage.journal import Journal
+from console.util.structs import replace
 
 MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
 MAX_JOURNAL_ROWS = 30

@@ -12,7 +12,6 @@ from contextlib import nullcontext
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary.revert_priority import prioritize_revert
 from console.model.fault import ENDED_EARLY, Injection, InjectionEvent, InjectionState, Outcome, Revert
@@ -21,6 +20,7 @@ from console.storage import StorageError
 from console.storage.journal import ConcurrentUpdateError, Journal
 from console.storage.leases import read_boot_clock, read_boot_id
 from console.tikv.cluster_identity import ClusterReplacedError
+from console.util.structs import replace
 
 from .kind import Check, FaultKind, NotConfirmedError, RevertUnderWayError, TargetGoneError, Undo, read_undo
 from .lab import Lab, read_loop_time
@@ -222,12 +222,12 @@ class _ResultRecorder:
         """Return the result for the caller."""
         injection = self.injection
         return Revert(
-            injection.id,
-            injection.kind,
-            injection.component,
-            outcome,
-            detail,
-            verified_checks,
+            injection=injection.id,
+            kind=injection.kind,
+            component=injection.component,
+            outcome=outcome,
+            detail=detail,
+            verified=verified_checks,
             seconds=read_loop_time() - self._began,
             remains=self.remains,
             reason=self._reason,
@@ -384,9 +384,9 @@ async def _read_checks(reading: Awaitable[list[Check]], pace: RevertPace) -> lis
         async with asyncio.timeout(pace.verify_s):
             return await reading
     except PlatformError as error:
-        return [Check(False, str(error), final=False)]
+        return [Check(ok=False, message=str(error), final=False)]
     except TimeoutError:
-        return [Check(False, f"verification timed out after {pace.verify_s:g}s", final=False)]
+        return [Check(ok=False, message=f"verification timed out after {pace.verify_s:g}s", final=False)]
 
 
 def find_worst_outcome(results: Sequence[Revert]) -> Outcome:

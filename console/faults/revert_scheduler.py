@@ -12,11 +12,10 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.fault import DETACHED_OWNER, DURATION_OVER, Injection, InjectionState, Revert
 from console.storage import StorageError
 from console.storage.leases import read_boot_clock, read_boot_id
+from console.util.structs import replace
 
 from . import revert_procedure
 from .apply import has_answered

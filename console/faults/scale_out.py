@@ -18,13 +18,13 @@ from typing import Any, ClassVar, NamedTuple, NotRequired, TypeVar
 from msgspec import Struct
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_int
-from console.model.health_problems import LEAVING_STATES, TOMBSTONE_STATE
+from console.model.health.health_problems import LEAVING_STATES, TOMBSTONE_STATE
 from console.model.lab_sizing import STORE_LIMIT_BYTES, USAGE_KEY, MemoryBudget, build_store_defaults
 from console.model.platform import PlatformError
-from console.model.quantity import parse_size
-from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
+from console.util.formatting import pluralize
+from console.util.quantity import parse_size
 
 from .kind import (
     Check,
@@ -173,17 +173,20 @@ class ScaleOut(FaultKind[LabT, JoinUndoT]):
         identity = await self._identify_store(lab, undo)
         own_store = next(filter(identity.matches, stores), None)
         if own_store is not None and own_store.state != TOMBSTONE_STATE:
-            return [Check(False, f"PD lists store {own_store.id} as {own_store.state}", final=False)]
+            return [Check(ok=False, message=f"PD lists store {own_store.id} as {own_store.state}", final=False)]
         if await self.is_store_left(lab, undo):
-            return [Check(False, "the process or the data of the new store is still there", final=False)]
+            return [Check(ok=False, message="the process or the data of the new store is still there", final=False)]
         # Only the limit of the store that has left is this fault's.
         strays = set(await _read_limits(lab)) - set(undo["limits"]) - {str(store.id) for store in stores}
         limits = f"PD has kept the limit of store {min(strays)}" if strays else "PD has kept no store limit for it"
-        checks = [Check(True, _describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
+        checks = [Check(ok=True, message=_describe_departure(undo, own_store)), Check(not strays, limits, final=False)]
         for other_store in stores:
             if other_store.address == undo["address"] and other_store != own_store:
                 checks.append(
-                    Check(True, f"store {other_store.id} at its address stays: nothing shows that it is the same")
+                    Check(
+                        ok=True,
+                        message=f"store {other_store.id} at its address stays: nothing shows that it is the same",
+                    )
                 )
         return checks
 

@@ -9,8 +9,8 @@ from typing_extensions import TypedDict
 
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.quantity import parse_quantity
 from console.observe.instance_facts import InstanceFacts
+from console.util.quantity import parse_quantity
 
 from .kind import InstanceUndo, require_instance
 from .lab import Lab, read_loop_time

@@ -15,8 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NoReturn
 
-from console.model.data_folder import refuse_link
-from console.model.own_process import build_own_command, build_own_environment
+from console.util.data_folder import refuse_link
+from console.util.own_process import build_own_command, build_own_environment
 
 LOG_NAME = "watchdog.log"
 MODULE = "console.faults.watchdog"

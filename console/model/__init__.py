@@ -1,5 +1,4 @@
-"""The data types that all packages share.
+"""The data types that all packages share, and pure functions over them.
 
-They are frozen dataclasses, and msgspec structs for what changes with each observation.
-This package does no I/O, reads no clock and uses no library but msgspec.
+Values are frozen msgspec structs. This package does no I/O, reads no clock and uses no library but msgspec.
 """

@@ -22,11 +22,12 @@ import re
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from .cluster import Cluster
+from .health.region_health import MoveSeries, hash_placement
 from .measures import measure_baseline_ops, measure_cluster
-from .region_health import MoveSeries, hash_placement
 
 _UNITS_BY_METRIC = {
     "errors": ("%",), "throughput": ("%", "/s"), "latency": ("ms", "s"), "stores": ("",), "members": ("",),

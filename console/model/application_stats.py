@@ -10,10 +10,11 @@ import math
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
+from console.util.formatting import format_duration
+
 from .application import ApplicationPhase, ApplicationState, Period
 from .cluster import Cluster
 from .reads import ReadRound
-from .text import format_duration
 
 MIN_STALL_S = 2.0  # without a probe that passes; while one is open, the next follows after a second
 # So many failed probes are an outage although others pass between them, if each is sent so soon after the one before.

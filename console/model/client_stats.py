@@ -17,13 +17,14 @@ from statistics import fmean, median
 from typing import NamedTuple
 
 from msgspec import Struct
-from msgspec.structs import replace
+
+from console.util.formatting import format_duration
+from console.util.structs import replace
 
 from .application import ApplicationState, Period
 from .application_stats import clip_periods, list_stalls
 from .cluster import BEST_COUNTERS, Cluster, Interval, Workload
 from .reads import ReadRound
-from .text import format_duration
 
 MAX_STALLED_SHARE = 0.02  # of the usual throughput
 MIN_RESUMED_SHARE = 0.3  # of the usual throughput

@@ -7,7 +7,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from .finite_number import parse_int
+from console.util.finite_number import parse_int
 
 
 class RoleTraits(NamedTuple):
@@ -32,11 +32,57 @@ class Role(StrEnum):
 
     traits: RoleTraits
 
-    PD = "pd", RoleTraits("PD member", "pd", ("pd-server",), 2379, "/pd/api/v1/ping", "--client-urls", 2379, votes=True)
-    STORE = "store", RoleTraits("store", "tikv", ("tikv-server",), 20180, "/status", "--status-addr", 20160, votes=True)
-    TIDB = "tidb", RoleTraits("SQL server", "tidb", ("tidb-server",), 10080, "/status", "--status", 4000)
+    PD = (
+        "pd",
+        RoleTraits(
+            "PD member",
+            family="pd",
+            programs=("pd-server",),
+            port=2379,
+            path="/pd/api/v1/ping",
+            port_flag="--client-urls",
+            client_port=2379,
+            votes=True,
+        ),
+    )
+    STORE = (
+        "store",
+        RoleTraits(
+            "store",
+            family="tikv",
+            programs=("tikv-server",),
+            port=20180,
+            path="/status",
+            port_flag="--status-addr",
+            client_port=20160,
+            votes=True,
+        ),
+    )
+    TIDB = (
+        "tidb",
+        RoleTraits(
+            "SQL server",
+            family="tidb",
+            programs=("tidb-server",),
+            port=10080,
+            path="/status",
+            port_flag="--status",
+            client_port=4000,
+        ),
+    )
     TIFLASH = "tiflash", RoleTraits("TiFlash", "tiflash", ("tiflash",), 20292, "/status", is_port_guessed=True)
-    TICDC = "ticdc", RoleTraits("TiCDC", "ticdc", ("cdc",), 8300, "/status", "--addr", is_port_guessed=True)
+    TICDC = (
+        "ticdc",
+        RoleTraits(
+            "TiCDC",
+            family="ticdc",
+            programs=("cdc",),
+            port=8300,
+            path="/status",
+            port_flag="--addr",
+            is_port_guessed=True,
+        ),
+    )
     TIPROXY = (
         "tiproxy",
         RoleTraits("SQL proxy", "tiproxy", ("tiproxy",), 3080, "/api/debug/health", is_port_guessed=True),

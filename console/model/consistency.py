@@ -9,8 +9,9 @@ from typing import Any
 
 from msgspec import Struct, field
 
+from console.util.formatting import join_words, pluralize
+
 from .oracles import Oracle, OracleResult
-from .text import join_words, pluralize
 
 CLIENTS = 9
 KEY_PREFIX = "chaos-console-check."

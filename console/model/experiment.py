@@ -7,7 +7,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from msgspec import Struct, field
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from .cluster import COUNTING_CLIENTS, EMPTY_MAPPING
 from .consistency import CheckState

@@ -7,11 +7,12 @@ from enum import Enum, StrEnum
 from typing import Any, Final
 
 from msgspec import Struct, field
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from .cluster import EMPTY_MAPPING
 from .component import PLAIN_ROLES, Role
-from .component_status import IMPAIRED, ComponentStatus
+from .health.component_status import IMPAIRED, ComponentStatus
 from .vocabulary import FaultWord
 
 # This key of `undo` may hold a secret, so the journal drops it after the revert.

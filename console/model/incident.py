@@ -6,7 +6,8 @@ import math
 from enum import StrEnum
 
 from msgspec import Struct
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from .vocabulary import FaultWord, Symptom
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from enum import IntEnum, auto
 from typing import NamedTuple
 
+from console.util.finite_number import parse_int
+
 from .cluster import Cluster
-from .cluster_level import DEFAULT_REPLICAS
 from .component import SERVER_ROLES
-from .component_health import evaluate_components, is_load_running
-from .finite_number import parse_int
+from .health.cluster_level import DEFAULT_REPLICAS
+from .health.component_health import evaluate_components, is_load_running
 
 WORKING_INTERVALS = 2  # consecutive; the first interval after the load phase may still count its last records
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from .quantity import parse_size
+from console.util.quantity import parse_size
 
 IDLE_STORE_BYTES = 2 << 30
 SHARED_BYTES = 1 << 30  # three PD members, the workload and the operating system

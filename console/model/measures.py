@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from .cluster import Cluster, Interval, Store, is_instance_source
-from .cluster_level import count_well
 from .component import Role
-from .component_health import has_votes, is_unable_to_lead, list_failing
+from .health.cluster_level import count_well
+from .health.component_health import has_votes, is_unable_to_lead, list_failing
 
 if TYPE_CHECKING:
     from .experiment import Sample, SteadyStateLimits
@@ -247,16 +247,30 @@ def _measure_staleness(cluster: Cluster) -> float | None:
 
 ALL_MEASURES = (
     Measure("throughput", "ops/s", _measure_throughput, "throughput", "ops"),
-    Measure("latency", "ms", _measure_latency, "latency", "latency_ms", lambda x: Bound(True, x.latency_ms)),
-    Measure("errors", "%", _measure_errors, "errors", "errors_percent", lambda x: Bound(True, x.errors_percent)),
+    Measure(
+        "latency",
+        unit="ms",
+        read_cluster=_measure_latency,
+        label="latency",
+        field="latency_ms",
+        bound=lambda x: Bound(at_most=True, value=x.latency_ms),
+    ),
+    Measure(
+        "errors",
+        unit="%",
+        read_cluster=_measure_errors,
+        label="errors",
+        field="errors_percent",
+        bound=lambda x: Bound(at_most=True, value=x.errors_percent),
+    ),
     Measure(
         "coverage",
-        "%",
-        _measure_coverage,
-        "coverage",
-        "coverage_percent",
-        lambda x: Bound(False, x.coverage_percent),
-        min,
+        unit="%",
+        read_cluster=_measure_coverage,
+        label="coverage",
+        field="coverage_percent",
+        bound=lambda x: Bound(at_most=False, value=x.coverage_percent),
+        pick=min,
     ),
     Measure("stores", "", lambda c: count_well(c, Role.STORE), "stores up", "stores"),
     Measure("members", "", lambda c: count_well(c, Role.PD), "PD members", "members"),

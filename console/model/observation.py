@@ -8,9 +8,10 @@ from typing import Any
 
 from msgspec import Struct
 
+from console.util.finite_number import read_finite
+
 from .application import APPLICATION
 from .crash import CRASH_LOG_KIND
-from .finite_number import read_finite
 from .reads import READER
 
 

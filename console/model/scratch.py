@@ -11,8 +11,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from console.util.safe_output import clean_line
+
 from .lab_sizing import DEFAULT_BUDGET, MemoryBudget, build_member_defaults, build_store_defaults
-from .text import clean_line
 
 DEFAULT_STORES = 3
 MAX_STORES = 9

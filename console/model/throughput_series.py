@@ -129,7 +129,9 @@ def _build_read_series(rounds: Sequence[ReadRound]) -> ThroughputSeries:
         Loss(outage[0].t - outage[0].waited_s, outage[-1].t, measure_read_stall(outage)) for outage in outages
     )
     intervals = [_convert_round(result) for result in rounds]
-    return ThroughputSeries(intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, True)
+    return ThroughputSeries(
+        intervals, ALL_REGIONS_PERCENT, losses, losses[-1] if rounds[-1].is_stall else None, is_by_reads=True
+    )
 
 
 def _convert_round(result: ReadRound) -> Interval:

@@ -9,7 +9,7 @@ from types import MappingProxyType
 
 from msgspec import Struct, field
 
-from console.model.text import format_utc_clock
+from console.util.formatting import format_utc_clock
 
 from .incident import Incident
 from .vocabulary import Symptom

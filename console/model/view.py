@@ -9,9 +9,9 @@ from msgspec import Struct, field
 
 from .client_stats import ClientStats
 from .cluster import EMPTY_MAPPING, Cluster
-from .cluster_level import Level
 from .diagnosis import Diagnosis, DiagnosisRun
 from .fault import Availability, Fault, Injection, InjectionState, Revert
+from .health.cluster_level import Level
 from .incident import Incident
 
 SIMULATED_SOURCE = "simulated"  # of the timeline's events about a simulated cluster

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable
 
 from console.model.observation import Observation, UrgencyFilter
-from console.model.own_process import REST_BEAT_S, calculate_beat_delay
+from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 
 from .supervised_source import Emit
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from console.model.own_process import POLL_PERIOD_S
+from console.util.own_process import POLL_PERIOD_S
 
 
 class Clock:

@@ -19,7 +19,7 @@ from enum import Enum, auto
 from itertools import count
 from typing import Any, NamedTuple
 
-from console.model.own_process import BEAT_S
+from console.util.own_process import BEAT_S
 
 from .clock import Clock
 

@@ -154,7 +154,9 @@ class PdMemberProbe:
         self._skips_left: dict[str, int] = {}  # by kind: how many more times the request is left out
         self._health = HealthReporter(name, emit, clock, poll_s)
         self._denied = DeniedPaths(HealthReporter(f"{name} access", emit, clock, poll_s))
-        self._reach = DirectProbe(name, PD_PING, url, own, clock, emit, client.tls, pace)
+        self._reach = DirectProbe(
+            name=name, path=PD_PING, url=url, own=own, clock=clock, emit=emit, tls=client.tls, pace=pace
+        )
         self._client = client
         self._tls = TlsCheck()
         self._pace = pace

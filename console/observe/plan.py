@@ -11,9 +11,9 @@ from msgspec import Struct, field
 
 from console.model.cluster import Cluster
 from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role
+from console.model.health.region_health import hash_placement
 from console.model.observation import CONSOLE, Observation
 from console.model.platform import load_traits
-from console.model.region_health import hash_placement
 from console.tikv.pd_client import PdClient
 from console.tikv.tls import NO_TLS, TlsAccess
 
@@ -81,7 +81,9 @@ class Sources:
         self._store_list = StoreListTurn(lambda: len(self.directory.status_urls))
         self._tasks = Tasks()
         self._is_proxied = plan.instances is not None and load_traits(plan.instances.platform).is_proxied
-        self.regions = RegionSource(lambda path, count: self.pd.request_any("GET", path, count_only=count), clock, emit)
+        self.regions = RegionSource(
+            lambda path, count_only: self.pd.request_any("GET", path, count_only=count_only), clock, emit
+        )
         self._region_watchers = 0
         self._is_eventful = False
         self._listed_placement: int | None = None  # as it was when the regions were last asked for
@@ -224,9 +226,18 @@ class Sources:
                 await self._tasks.stop(f"store/{name}")
 
     def _build_probe(self, role: Role, health: HealthReporter, name: str) -> ServerProbe:
-        found_at = (self._build_lookup(role, name), self._build_own_lookup(name))
         emit = partial(self._emit_unless_forgotten, role, name)
-        return ServerProbe(name, *found_at, self._clock, emit, health, self._plan.tls, self._pace, role)
+        return ServerProbe(
+            name,
+            url=self._build_lookup(role, name),
+            own=self._build_own_lookup(name),
+            clock=self._clock,
+            emit=emit,
+            health=health,
+            tls=self._plan.tls,
+            pace=self._pace,
+            role=role,
+        )
 
     def _emit_unless_forgotten(self, role: Role, name: str, obs: Observation) -> None:
         """A late response would bring a server back that the session has just forgotten."""
@@ -259,11 +270,18 @@ class Sources:
             await self._clock.sleep(STATUS_SEARCH_PERIOD_S if self.directory.list_urls(role) else 1.0)
 
     def _build_pd_probe(self, name: str) -> PdMemberProbe:
-        places = self._build_lookup(Role.PD, name), self._build_own_lookup(name)
-        poll_s = self._plan.poll_s
         emit = partial(self._emit_unless_forgotten, Role.PD, name)
         return PdMemberProbe(
-            name, self.pd, *places, self._clock, emit, poll_s, self._leader, self._pace, self._store_list
+            name,
+            client=self.pd,
+            url=self._build_lookup(Role.PD, name),
+            own=self._build_own_lookup(name),
+            clock=self._clock,
+            emit=emit,
+            poll_s=self._plan.poll_s,
+            lead=self._leader,
+            pace=self._pace,
+            store_list=self._store_list,
         )
 
     def _build_lookup(self, role: Role, name: str) -> Callable[[], str | None]:

@@ -21,7 +21,7 @@ import msgspec
 
 from console.boundary import caps, json_text, text_file
 from console.model.observation import Observation
-from console.model.text import clean_structure
+from console.util.safe_output import clean_structure
 
 
 class RecordLine(msgspec.Struct):

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.model.observation import LAB, Observation
 from console.model.vocabulary import FaultWord
 from console.tikv.names import extract_service_name
+from console.util.structs import replace
 
 # Words in the plain commands that lab injectors write, and the faults they mean.
 _FAULT_PATTERNS: tuple[tuple[str, FaultWord], ...] = (

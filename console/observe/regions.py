@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Protocol
 
 from console.boundary import caps
 from console.model.cluster import REGION_LIST_KIND
@@ -22,7 +22,12 @@ LONG_PERIOD_S = 5.0
 PROBLEM_CHECKS = ("down-peer", "miss-peer", "pending-peer")
 MAX_CHECKED_REGIONS = 2_000  # PD ignores a limit on its checks, so the list of one that counts more is not read
 MAX_SINGLY_ASKED = 8  # hot or moving regions that no list has
-AskPd = Callable[[str, bool], Awaitable[PdResponse]]  # given the path, and whether its count is enough
+
+
+class AskPd(Protocol):
+    """Sends a GET request to PD. With `count_only`, only the count at the start of a list is read."""
+
+    def __call__(self, path: str, count_only: bool) -> Awaitable[PdResponse]: ...
 
 
 def choose_period_s(total: int) -> float:
@@ -40,7 +45,7 @@ class RegionSource:
 
     async def emit_list(self) -> int:
         """List the regions once, and return their number; 0 if PD does not tell it."""
-        count_response = await self._request("/regions/count", False)
+        count_response = await self._request("/regions/count", count_only=False)
         total = 0
         try:
             total = reduce_count(_require_body(count_response))
@@ -57,7 +62,9 @@ class RegionSource:
         hot = [
             region
             for flow in ("read", "write")
-            for region in list_hot_regions((await self._request(f"/hotspot/regions/{flow}", False)).body, total)
+            for region in list_hot_regions(
+                (await self._request(f"/hotspot/regions/{flow}", count_only=False)).body, total
+            )
         ]
         operators = map_operators(await self._read_body("/operators"))
         rows = reduce_region_rows(await self._read_body(f"/regions/key?limit={caps.MAX_LISTED_REGIONS}"))
@@ -73,14 +80,14 @@ class RegionSource:
 
     async def _read_notable_rows(self, ids: list[int]) -> list[dict[str, Any]]:
         """Return the first regions with these ids, and those that fail one of PD's checks."""
-        responses = [await self._request(f"/region/id/{region}", False) for region in ids[:MAX_SINGLY_ASKED]]
+        responses = [await self._request(f"/region/id/{region}", count_only=False) for region in ids[:MAX_SINGLY_ASKED]]
         # For a region that has just been merged PD 8 answers with an empty one, and PD 9 with 404.
         rows = [
             reduce_region(_require_body(response)) for response in responses if response.status != HTTPStatus.NOT_FOUND
         ]
         for check in PROBLEM_CHECKS:
             path = f"/regions/check/{check}"
-            if 0 < reduce_count(await self._read_body(path, True)) <= MAX_CHECKED_REGIONS:
+            if 0 < reduce_count(await self._read_body(path, count_only=True)) <= MAX_CHECKED_REGIONS:
                 rows += reduce_region_rows(await self._read_body(path))
         return rows
 

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from console.boundary import caps
 from console.model.observation import CONSOLE, Observation
-from console.model.text import clean_line, clean_structure
+from console.util.safe_output import clean_line, clean_structure
 
 from .clock import Clock
 
@@ -52,11 +52,11 @@ class HealthReporter:
 
     def report_ok(self) -> None:
         """Report that the source works."""
-        self._report(True, "")
+        self._report(ok=True, error="")
 
     def report_failure(self, why: str) -> None:
         """Report that the source failed, and why."""
-        self._report(False, clean_line(why, 300))
+        self._report(ok=False, error=clean_line(why, 300))
 
     def _report(self, ok: bool, error: str) -> None:
         now = self._clock.now()

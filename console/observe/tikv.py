@@ -46,9 +46,11 @@ class ServerProbe:
         self._emit = emit
         self._health = health
         self._tls = tls
-        self._reach = DirectProbe(name, role.traits.path, url, own, clock, emit, tls, pace)
+        self._reach = DirectProbe(
+            name=name, path=role.traits.path, url=url, own=own, clock=clock, emit=emit, tls=tls, pace=pace
+        )
         self._check = TlsCheck()
-        self._metrics = StoreMetricsSource(name, url, clock, emit, tls, pace, role)
+        self._metrics = StoreMetricsSource(name=name, url=url, clock=clock, emit=emit, tls=tls, pace=pace, role=role)
 
     async def run(self) -> None:
         """Probe the server until cancelled."""

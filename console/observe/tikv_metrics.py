@@ -16,10 +16,10 @@ from console.boundary import caps, http_body
 from console.boundary.http_client import HttpError
 from console.model.cluster import SQL_METRICS_KIND
 from console.model.component import Role
-from console.model.finite_number import is_in_counter_range
 from console.model.observation import NOT_ASKED, Observation
 from console.tikv.http_connections import HttpConnections
 from console.tikv.tls import NO_TLS, TlsAccess
+from console.util.finite_number import is_in_counter_range
 
 from .clock import Clock
 from .pace import FIXED_PACE, PERIODS, Pace, Poll

@@ -5,14 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from console.consistency.config import CheckConfig, ClientProcess
 from console.consistency.consent import count_ranges, request_consent
 from console.faults.lab import Lab
 from console.model.consistency import DATABASE_PREFIX, KEY_PREFIX, CheckPreview
 from console.model.own_load import RECORD_BYTES, RECORDS, OwnLoadState, describe_workload
 from console.observe.instance_facts import InstanceFacts
+from console.util.structs import replace
 
 # A thread then waits 0.1 s between two requests. So the rate holds up to that latency, and all threads are stuck
 # within a fraction of a second after a range has stopped serving.

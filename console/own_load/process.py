@@ -9,14 +9,11 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.consistency.child import join_errors, run_child, write_state
 from console.consistency.config import RunningClient
 from console.consistency.key_space import KeySpace, KeysRemainError
 from console.faults.lab import Lab, read_loop_time
 from console.model.own_load import LoadPhase, LoadTick, OwnLoadState
-from console.model.own_process import allow_files_for
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.storage import Database, StorageError, audit
@@ -24,6 +21,8 @@ from console.storage.leases import identify_this_process
 from console.storage.load_files import Heartbeat, LoadFault, LoadFiles
 from console.tikv.cluster_identity import ClusterReplacedError
 from console.tikv.raw_client import RawClient
+from console.util.own_process import allow_files_for
+from console.util.structs import replace
 
 from .config import LoadConfig, start_load_process
 from .traffic import Traffic

@@ -12,10 +12,11 @@ from msgspec import Struct
 from console.model.campaign import CampaignSpending, CampaignState, ItemState
 from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
-from console.model.text import escape_markdown, escape_markdown_cell, format_table_head, format_utc
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign, StoredItem
 from console.storage.runs import StoredRun
+from console.util.formatting import format_table_head, format_utc
+from console.util.safe_output import escape_markdown, escape_markdown_cell
 
 CONFIRMED_STATUS = "HYPOTHESIS_CONFIRMED"
 REJECTED_STATUS = "HYPOTHESIS_REJECTED"

@@ -17,15 +17,8 @@ import yaml
 from msgspec import Struct
 
 from console.model.experiment import Run
-from console.model.text import (
-    clean_line,
-    clean_lines,
-    clean_structure,
-    escape_markdown,
-    escape_markdown_cell,
-    format_table_head,
-    format_utc,
-)
+from console.util.formatting import format_table_head, format_utc
+from console.util.safe_output import clean_line, clean_lines, clean_structure, escape_markdown, escape_markdown_cell
 
 ARCHIVE_NAME = "finding.tar.gz"
 EXPERIMENT_FILE = "experiment.yaml"

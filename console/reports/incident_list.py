@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from itertools import groupby
 from statistics import median
 
-from console.model.text import escape_markdown_cell, pluralize
+from console.util.formatting import pluralize
+from console.util.safe_output import escape_markdown_cell
 
 from .kpi import UnplannedOutage
 

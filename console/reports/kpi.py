@@ -12,13 +12,13 @@ from msgspec import Struct
 
 from console.model.component import natural_sort_key
 from console.model.listed_rows import Kpi, KpiResult
-from console.model.text import pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState, parse_lost_operations
 from console.model.vocabulary import Symptom
 from console.storage.fault_times import FaultTime, find_fault
 from console.storage.runs import StoredRun
 from console.storage.tickets import INJECTED_ENTRY
 from console.storage.watch_log import WatchedTime
+from console.util.formatting import pluralize
 
 DOWN_SYMPTOMS = frozenset(
     (
@@ -79,8 +79,18 @@ def _list_occurrences(ticket: Ticket, entries: Sequence[TicketEntry], until: flo
     for entry in (*entries, None):
         if entry is None or entry.what in ("opened", "back", "reopened"):
             if began is not None and not is_injected:
-                place = (ticket.component, ticket.symptom, began, ended_at)
-                yield UnplannedOutage(*place, ticket.id, lost_ops, fault, cause, notes, acknowledged_at)
+                yield UnplannedOutage(
+                    component=ticket.component,
+                    symptom=ticket.symptom,
+                    began=began,
+                    ended=ended_at,
+                    ticket=ticket.id,
+                    lost=lost_ops,
+                    fault=fault,
+                    cause=cause,
+                    notes=notes,
+                    acknowledged=acknowledged_at,
+                )
             if entry is not None:
                 began = entry.at_wall
                 ended_at = until
@@ -200,7 +210,14 @@ def build_kpi(name: str, value: float | None, unit: str, target: float, n: str, 
         result = KpiResult.PASS
     else:
         result = KpiResult.FAIL
-    return Kpi(name, value, unit, f"{'≥' if at_least else '≤'} {target:g} {unit}".rstrip(), result, n)
+    return Kpi(
+        name=name,
+        value=value,
+        unit=unit,
+        target=f"{'≥' if at_least else '≤'} {target:g} {unit}".rstrip(),
+        result=result,
+        n=n,
+    )
 
 
 def sum_watched_seconds(watched_times: Iterable[WatchedTime], since: float, until: float) -> float:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import groupby
 from xml.etree.ElementTree import Element
 
-from console.model.text import clean_block, strip_unprintable
+from console.util.safe_output import clean_block, strip_unprintable
 
 _RULE_LINE = re.compile(r"[|\s:-]+")
 _CELL_BORDER = re.compile(r"(?<!\\)\|")

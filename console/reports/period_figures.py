@@ -11,10 +11,8 @@ from statistics import fmean, median
 from typing import TypeVar
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.listed_rows import Kpi, KpiResult
-from console.model.text import escape_markdown_cell, format_table_head, pluralize
 from console.model.ticket import Ticket, TicketEntry
 from console.storage import Database, drill_attempts, runs, tickets, watch_log
 from console.storage.audit_rows import (
@@ -38,6 +36,9 @@ from console.storage.watch_log import (
     WatchedTime,
     list_answer_times,
 )
+from console.util.formatting import format_table_head, pluralize
+from console.util.safe_output import escape_markdown_cell
+from console.util.structs import replace
 
 from .kpi import UnplannedOutage, build_kpi, calculate_kpis, find_percentile, list_outages, sum_watched_seconds
 
@@ -82,9 +83,30 @@ def count_people(since: float, until: float, logins: Sequence[LoginHour], attemp
     retention, retention_result = (100 * fmean(repeats), KpiResult.COUNT) if repeats else (None, KpiResult.NO_DATA)
     return [
         build_kpi("drills passed", share, "%", TARGET_PASSED, pluralize(len(drill_results), "attempt"), at_least=True),
-        Kpi("time to a first passed drill", learning, "min", "-", result, pluralize(len(minutes), "learner")),
-        Kpi("drills passed again", retention, "%", "-", retention_result, pluralize(len(repeats), "repeat")),
-        Kpi("people on this machine", float(len(people)), "", "-", KpiResult.COUNT, f"{len(active)} h of use"),
+        Kpi(
+            "time to a first passed drill",
+            value=learning,
+            unit="min",
+            target="-",
+            result=result,
+            n=pluralize(len(minutes), "learner"),
+        ),
+        Kpi(
+            "drills passed again",
+            value=retention,
+            unit="%",
+            target="-",
+            result=retention_result,
+            n=pluralize(len(repeats), "repeat"),
+        ),
+        Kpi(
+            "people on this machine",
+            value=float(len(people)),
+            unit="",
+            target="-",
+            result=KpiResult.COUNT,
+            n=f"{len(active)} h of use",
+        ),
     ]
 
 
@@ -142,7 +164,10 @@ def count_use(since: float, until: float, counts: Sequence[AuditCount]) -> list[
         ("refused requests", totals["refused"] + totals[FORGED_ACTION], f"{totals[FORGED_ACTION]} forged"),
         ("contradictions settled", totals[CONTRADICTIONS_SETTLED], f"{totals[CONTRADICTIONS_FOUND]} found"),
     )
-    return [Kpi(name, float(value), "", "-", KpiResult.COUNT, sample) for name, value, sample in figures]
+    return [
+        Kpi(name=name, value=float(value), unit="", target="-", result=KpiResult.COUNT, n=sample)
+        for name, value, sample in figures
+    ]
 
 
 class PeriodFigures(Struct, frozen=True):
@@ -196,7 +221,14 @@ class PeriodFigures(Struct, frozen=True):
             ended_at = self.since + (n + 1) * step
             step_runs = [r for r in self.runs if began <= r.ended_wall < ended_at]
             step_watched = [w for w in self.watched if w.began_wall < ended_at and w.until_wall > began]
-            figures = calculate_kpis(began, ended_at, step_runs, self.histories, step_watched, self.faults)
+            figures = calculate_kpis(
+                began,
+                ended_at,
+                runs=step_runs,
+                histories=self.histories,
+                watched_times=step_watched,
+                faults=self.faults,
+            )
             figures += measure_service(began, ended_at, self.minutes)
             figures += measure_answers(began, ended_at, self.answers)
             figures += count_people(began, ended_at, self.logins, self.attempts)
@@ -215,7 +247,9 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     faults = await list_fault_times(db, until)
     logins = await list_login_hours(db, since, until)
     attempts = await drill_attempts.list_attempts(db)
-    kpis = calculate_kpis(since, until, experiment_runs, histories, watched_times, faults)
+    kpis = calculate_kpis(
+        since, until, runs=experiment_runs, histories=histories, watched_times=watched_times, faults=faults
+    )
     minutes = select_quiet_minutes(await watch_log.list_minutes(db, since, until, mode), faults)
     kpis += measure_service(since, until, minutes)
     answers = select_quiet_minutes(await list_answer_times(db, since, until, mode), faults)
@@ -225,19 +259,19 @@ async def load_period_figures(db: Database, since: float, until: float, mode: st
     kpis += count_use(since, until, counts)
     demos = len(listed_runs) - len(experiment_runs)
     figures = PeriodFigures(
-        since,
-        until,
-        experiment_runs,
-        histories,
-        watched_times,
-        kpis,
-        faults,
-        demos,
-        logins,
-        attempts,
-        minutes,
-        counts,
-        answers,
+        since=since,
+        until=until,
+        runs=experiment_runs,
+        histories=histories,
+        watched=watched_times,
+        kpis=kpis,
+        faults=faults,
+        demos=demos,
+        logins=logins,
+        attempts=attempts,
+        minutes=minutes,
+        counts=counts,
+        answers=answers,
     )
     return replace(figures, is_simulated=mode == "SIMULATED")
 

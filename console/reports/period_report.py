@@ -8,8 +8,9 @@ from collections import Counter
 from collections.abc import Sequence
 
 from console.model.listed_rows import Kpi
-from console.model.text import escape_markdown_cell, format_table_head, pluralize
 from console.storage.runs import StoredRun
+from console.util.formatting import format_table_head, pluralize
+from console.util.safe_output import escape_markdown_cell
 
 from .incident_list import describe_response, format_length, list_incidents, summarize_outages
 from .kpi import UnplannedOutage

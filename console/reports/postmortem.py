@@ -14,15 +14,9 @@ from console.diagnose.client_words import describe_client_stats
 from console.model.diagnosis import Hypothesis
 from console.model.incident import Vantage
 from console.model.observation import DOCKER
-from console.model.text import (
-    escape_markdown,
-    escape_markdown_cell,
-    format_table_head,
-    format_utc,
-    format_utc_clock,
-    format_utc_date,
-)
 from console.model.ticket import Ticket, TicketAct, TicketEntry
+from console.util.formatting import format_table_head, format_utc, format_utc_clock, format_utc_date
+from console.util.safe_output import escape_markdown, escape_markdown_cell
 
 from .incident_report import IncidentReport
 from .kpi import TARGET_DETECTION_S, TARGET_UPTIME

@@ -13,8 +13,8 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import shorten_status
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES
-from console.model.text import format_utc
 from console.storage.runs import StoredRun
+from console.util.formatting import format_utc
 
 from .campaign_report import get_exit_code, list_spending
 from .markup import OwnText

@@ -8,15 +8,16 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.experiment import Status, shorten_status
 from console.model.fault import Outcome
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.run_behaviour import format_number
 from console.model.run_facts import PHASES, RunFacts
-from console.model.text import clean_line, escape_markdown_cell, format_table_head, format_utc, join_words
 from console.storage.runs import StoredRun
+from console.util.formatting import format_table_head, format_utc, join_words
+from console.util.safe_output import clean_line, escape_markdown_cell
+from console.util.structs import replace
 
 MIN_RUNS = 3  # on each side, before their noise is known
 SAMPLE_PERIOD_S = 1.0  # A time of a run is known no better.
@@ -75,16 +76,16 @@ def is_beyond_noise(first: Sequence[float], second: Sequence[float], resolution:
 def build_entry(run: StoredRun) -> ReportEntry:
     """Return the list entry of a run."""
     return ReportEntry(
-        run.id,
-        clean_line(run.experiment, 200),
-        run.status,
-        run.rollback,
-        clean_line(run.why, 400),
-        run.mode,
-        run.began_wall,
-        run.ended_wall - run.began_wall,
-        run.detection_s,
-        run.recovery_s,
+        id=run.id,
+        experiment=clean_line(run.experiment, 200),
+        status=run.status,
+        rollback=run.rollback,
+        why=clean_line(run.why, 400),
+        mode=run.mode,
+        began_wall=run.began_wall,
+        took_s=run.ended_wall - run.began_wall,
+        detection_s=run.detection_s,
+        recovery_s=run.recovery_s,
     )
 
 

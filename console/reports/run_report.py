@@ -13,14 +13,8 @@ from console.model.consistency import format_counts
 from console.model.experiment import CONTEXT_LABELS, ERROR_CLASSES, Run, Status, StoreEffect
 from console.model.incident import Vantage
 from console.model.run_behaviour import format_number, summarize_behaviour
-from console.model.text import (
-    clean_line,
-    escape_markdown,
-    escape_markdown_cell,
-    format_table_head,
-    format_utc,
-    pluralize,
-)
+from console.util.formatting import format_table_head, format_utc, pluralize
+from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
 
 from .finding_archive import ARCHIVE_NAME
 

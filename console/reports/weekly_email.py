@@ -12,12 +12,13 @@ from msgspec import Struct
 
 from console.model.experiment import Status
 from console.model.listed_rows import TrialOutcome
-from console.model.text import escape_markdown_cell, format_table_head, format_utc_date, pluralize
 from console.model.ticket import TicketState
 from console.storage import Database, runs, trials, watch_log
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
 from console.storage.watch_log import WatchedTime
+from console.util.formatting import format_table_head, format_utc_date, pluralize
+from console.util.safe_output import escape_markdown_cell
 
 from .incident_list import format_length, summarize_outages
 from .kpi import UnplannedOutage, sum_watched_seconds
@@ -131,10 +132,10 @@ def build_text(
     report = build_period_report(
         figures.runs,
         figures.since,
-        figures.until - 1,
-        figures.outages,
-        earlier_outages,
-        figures.demos,
+        until=figures.until - 1,
+        outages=figures.outages,
+        earlier=earlier_outages,
+        demos=figures.demos,
         watched_s=figures.watched_s,
         missed_targets=figures.missed_targets,
         is_simulated=figures.is_simulated,

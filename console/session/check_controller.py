@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 import msgspec
-from msgspec.structs import replace
 
 from console.consistency.config import (
     CONCLUDE_LINE,
@@ -29,6 +28,7 @@ from console.model.observation import CHECK, Observation
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import Noted
+from console.util.structs import replace
 
 from .client_controller import ClientController
 

@@ -11,10 +11,10 @@ from msgspec import Struct, field
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline
 from console.model.cluster import Cluster, Probe
 from console.model.diagnosis import Ambiguity
-from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe import probe
 from console.observe.addresses import ComponentAddresses
+from console.util.safe_output import clean_line
 
 from .diagnosis_policy import MAX_RECENT_INCIDENTS
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping, Sequence
 
-from msgspec.structs import replace
-
 from console.diagnose.pipeline import DiagnosedIncident
 from console.diagnose.signatures import load_signatures
 from console.model.client_stats import build_client_stats
@@ -19,6 +17,7 @@ from console.model.fault_outcome import UNANNOUNCED_PREFIX
 from console.model.incident import Incident, Vantage
 from console.model.view import Timer
 from console.model.vocabulary import FaultWord, Symptom
+from console.util.structs import replace
 
 from .verdict import CLOCK_TOLERANCE_S, ONSET_TOLERANCE_S, find_diagnosed_incident, list_affected_components
 

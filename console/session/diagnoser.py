@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from msgspec.structs import replace
 
 from console.boundary import caps, json_text, text_file
 from console.diagnose.llm.bundle import Bundle
@@ -18,12 +17,13 @@ from console.diagnose.llm.message import Chunk, DiagnosisAnswer, DiagnosisError,
 from console.diagnose.llm.model_client import estimate_cost
 from console.diagnose.llm.prompt import MAX_LOG_LINES, PD_PATHS
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.data_folder import make_private_folder, refuse_link
 from console.model.diagnosis import DiagnosisRun, DiagnosisScore, DiagnosisStatus
-from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.observe.addresses import ComponentAddresses
 from console.tikv.pd_client import PdClient, PdResponse
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 MAX_ANSWER_LENGTH = 2000
 RULES_AUTHOR = "rules"

@@ -13,12 +13,12 @@ from console.diagnose.llm.model_client import NO_MODEL_REASON, ModelClient, buil
 from console.diagnose.llm.prompt import Looker
 from console.diagnose.narrative import compare_diagnoses
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, can_displace, rank_incident
-from console.model.correlation import use_correlation_id
 from console.model.diagnosis import Ambiguity
 from console.model.fault_catalogue import FAULTS
-from console.model.text import clean_line
 from console.model.view import ComponentDetails
 from console.settings import DiagnoseSettings
+from console.util.correlation import use_correlation_id
+from console.util.safe_output import clean_line
 
 from .diagnoser import RULES_AUTHOR, Diagnoser, save_looks, save_prompt
 
@@ -164,7 +164,9 @@ class DiagnosisPolicy:
         before = await self._earlier(diagnosed) if self._earlier is not None else ()
         changes = await self._changes(diagnosed) if self._changes is not None else ()
         logs = await self._read_log_tails(diagnosed)
-        bundle = build_bundle(diagnosed.incident, self._pipeline.cluster, logs, before, changes, self._calm)
+        bundle = build_bundle(
+            diagnosed.incident, self._pipeline.cluster, logs, earlier_tickets=before, changes=changes, calm=self._calm
+        )
         request = self._model.to_wire_format(self._model.build_request(bundle, FAULTS))
         await self._save(save_prompt, diagnosed.incident.id, request, bundle)
         if self._audit is not None:

@@ -9,8 +9,6 @@ import uuid
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from msgspec.structs import replace
-
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.faults.lab import Lab, build_tls
 from console.model.exit_codes import ExitCode
@@ -31,6 +29,7 @@ from console.storage.runs import list_needed_records
 from console.tikv.address import join_address, split_address
 from console.tikv.pd_client import PdClient, discover_members, parse_pd_url, use_fixed_members
 from console.tikv.tls import TlsError
+from console.util.structs import replace
 
 from .flight_recorder import Recording, remove_old_records
 from .lab_opening import NothingNamedError, choose_platform, find_wanted_lab, open_actor

@@ -5,14 +5,13 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Collection, Sequence
 
-from msgspec.structs import replace
-
 from console.model.component import Role
 from console.model.correct_diagnosis import is_usually_invisible
 from console.model.fault import HIDDEN_NAME, Fault, Injection, InjectionRequest, Refusal, Target
 from console.model.fault_catalogue import FAULTS, PD_WIDE_FAULTS
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 HIDDEN_SOURCES = ("detected", "diagnosis")  # sources of timeline events that reveal the fault
 GAME_MASTER = "game-master"

@@ -13,10 +13,10 @@ from console.boundary.shapes import read_list
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster, InstanceStats
 from console.model.platform import PlatformError
-from console.model.text import clean_block, clean_line, clean_lines, clean_structure
 from console.model.view import ComponentDetails, UsageSeries
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import InstanceReader
+from console.util.safe_output import clean_block, clean_line, clean_lines, clean_structure
 
 MAX_SAMPLES = 60  # samples per instance: two minutes
 USAGE_MEASURES: tuple[tuple[str, str, Callable[[InstanceStats], float | None]], ...] = (

@@ -15,12 +15,12 @@ from console.faults.scratch.record import find_running_record
 from console.faults.watchdog import ensure_watchdog_running
 from console.model.exit_codes import ExitCode
 from console.model.fault import DETACHED_OWNER
-from console.model.own_process import describe_operator
 from console.model.platform import NoClusterError, OpenError, PlatformError, list_platform_names, load_traits
 from console.observe.clock import Clock
 from console.storage import Database, StorageError
 from console.storage.labs import close_ended_simulations, remember_lab
 from console.tikv.tls import TlsError
+from console.util.own_process import describe_operator
 
 from .options import Options
 

@@ -11,13 +11,13 @@ from typing import Any, Protocol
 from console.faults.actor import Actor
 from console.faults.platform import Sweep, describe_sweep, get_platform
 from console.model.fault import DETACHED_OWNER
-from console.model.own_process import REST_BEAT_S, calculate_beat_delay
 from console.model.platform import PlatformError
 from console.model.session_events import Noted, Reverted, SessionEvent
-from console.model.text import pluralize
 from console.storage import Database, StorageError
 from console.storage.journal import list_unacknowledged_damages
 from console.storage.leases import CONSOLE_LEASE, Holder, acquire_lease, describe_process, find_holder, release_lease
+from console.util.formatting import pluralize
+from console.util.own_process import REST_BEAT_S, calculate_beat_delay
 
 BEAT_S = 0.5  # while a fault is live, whose end may be due
 LEASE_S = 30.0  # for a console that hangs; a dead one is recognised by its process, a starved one keeps its lab

@@ -12,23 +12,23 @@ from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
 from console.diagnose.pipeline import DiagnosedIncident
 from console.extras import load_extra
 from console.model.cluster import REGION_LIST_KIND, Cluster
-from console.model.cluster_level import evaluate_level
-from console.model.component_health import is_load_running
 from console.model.crash import Crash
 from console.model.fault import Injection, Revert
+from console.model.health.cluster_level import evaluate_level
+from console.model.health.component_health import is_load_running
+from console.model.health.region_health import have_moved
 from console.model.incident import Incident
 from console.model.observation import Observation
-from console.model.own_process import BEAT_S
 from console.model.platform import PlatformError
-from console.model.private_text import hide_private
-from console.model.region_health import have_moved
 from console.model.session_api import AdvisorApi, Demo, SessionApi
 from console.model.session_events import Noted, SessionEvent
-from console.model.text import clean_line
 from console.model.view import Chapter, ComponentDetails, View
 from console.observe.plan import Sources
 from console.observe.record import TIME_DIGITS
 from console.observe.supervised_source import Tasks, clean_observation
+from console.util.own_process import BEAT_S
+from console.util.private_text import hide_private
+from console.util.safe_output import clean_line
 
 from .application_controller import ApplicationController
 from .change_counter import ChangeCounter

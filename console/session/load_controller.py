@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable
 
 import msgspec
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from console.consistency.config import RunningClient, build_config, create_run_name
 from console.consistency.consent import count_ranges
@@ -22,6 +22,7 @@ from console.model.session_events import Noted, SessionEvent
 from console.observe.supervised_source import Emit
 from console.own_load.config import LoadConfig, count_threads, preview_load
 from console.storage.load_files import LoadFiles
+from console.util.structs import replace
 
 from .client_controller import ClientController
 from .resources import SessionResources

@@ -12,10 +12,11 @@ from typing import Any
 from console.extras import load_extra
 from console.model.listed_rows import AuditEntry, Kpi, ServiceStatus
 from console.model.session_api import TrialsApi, UnavailableError
-from console.model.text import clean_line, clean_lines, format_utc_second, pluralize
 from console.settings import Settings, get_state_dir
 from console.storage import Database, StorageError, audit
 from console.storage.audit_rows import find_related, format_brief, parse_data
+from console.util.formatting import format_utc_second, pluralize
+from console.util.safe_output import clean_line, clean_lines
 
 from .run_reports import Reports
 from .text_search import LogReader, TextSearch, read_no_logs

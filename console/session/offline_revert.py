@@ -13,11 +13,8 @@ from console.faults import revert_procedure
 from console.faults.lab import Lab
 from console.faults.platform import describe_sweep, find_platform, get_platform
 from console.faults.watchdog import ensure_watchdog_running
-from console.model.correlation import correlate_call
 from console.model.fault import Injection, InjectionState, Refusal, Revert
-from console.model.own_process import build_own_command, build_own_environment, describe_operator
 from console.model.platform import MEMBERS_MARK, PlatformError
-from console.model.text import clean_line
 from console.settings import Settings, SettingsError, get_state_dir, load_settings
 from console.storage import Database, StorageError
 from console.storage.audit import AuditTrail
@@ -36,6 +33,9 @@ from console.storage.labs import (
     set_disarmed,
 )
 from console.tikv.tls import TlsError
+from console.util.correlation import correlate_call
+from console.util.own_process import build_own_command, build_own_environment, describe_operator
+from console.util.safe_output import clean_line
 
 ARM_HINT = "check the cluster, then run `chaos-console arm REASON`"
 
@@ -84,7 +84,7 @@ async def revert_labs(
             if not _is_of(lab.project, project):
                 continue
             try:
-                await _revert_lab(db, lab, injection, reason, disarm and injection is None, reverts)
+                await _revert_lab(db, lab, injection, reason, disarm=disarm and injection is None, reverts=reverts)
             except StorageError as error:
                 reverts.failed.append(f"{lab.project}: {error}")
         if injection is None:
@@ -142,7 +142,7 @@ async def _revert_lab(
     trail.failed = lambda why: reverts.write_errors.append(f"{known_lab.project}: the audit log: {why}")
     if disarm:
         try:
-            await set_disarmed(db, known_lab.id, True, reason, describe_operator())
+            await set_disarmed(db, known_lab.id, disarmed=True, reason=reason, actor=describe_operator())
             reverts.disarmed.append(known_lab.project)
         except StorageError as error:
             reverts.write_errors.append(f"{known_lab.project}: it could not be disarmed: {error}")
@@ -301,7 +301,7 @@ async def arm_labs(reason: str, project: str | None) -> list[str] | Refusal:
         trail = AuditTrail(db, describe_operator())
         for lab in await list_disarmed_labs(db):
             if _is_of(lab.project, project):
-                await set_disarmed(db, lab.id, False, reason.strip(), describe_operator())
+                await set_disarmed(db, lab.id, disarmed=False, reason=reason.strip(), actor=describe_operator())
                 await trail.append("arm", {"lab": lab.id, "reason": reason.strip(), "pid": os.getpid()})
                 messages.append(f"armed: {lab.project} {await _describe_location(db, lab)}")
         return list(dict.fromkeys(messages))

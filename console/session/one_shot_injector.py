@@ -13,13 +13,13 @@ from console.cluster.fold import fold
 from console.faults.actor import Actor
 from console.faults.lab import Lab
 from console.model.cluster import Cluster
-from console.model.correlation import correlate_call
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.observe.clock import Clock
 from console.observe.plan import Plan, Sources
 from console.observe.supervised_source import clean_observation
+from console.util.correlation import correlate_call
 
 from .change_counter import ChangeCounter
 from .lab_opening import find_wanted_lab, open_actor
@@ -61,7 +61,16 @@ class OneShotInjector:
         try:
             return await self.actor.preview(request, self._read_cluster)
         except PlatformError as error:
-            return Preview(request.kind, (), "", "", "", 0.0, "", Refusal("CANNOT_CHECK", str(error)))
+            return Preview(
+                kind=request.kind,
+                targets=(),
+                mechanism="",
+                signature="",
+                quorum="",
+                expires_s=0.0,
+                undo="",
+                refusal=Refusal("CANNOT_CHECK", str(error)),
+            )
 
     @correlate_call
     async def inject(self, request: InjectionRequest) -> tuple[Injection, ...] | Refusal:

@@ -6,16 +6,12 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.faults.own_load import OWN_LOAD_KINDS, read_own_load
 from console.faults.platform import get_platform
 from console.faults.revert_scheduler import describe_expiry
 from console.model import abort_conditions
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.component_health import is_load_running
-from console.model.correlation import correlate_call, get_correlation_id, use_correlation_id
 from console.model.fault import (
     ASKED_FOR,
     Availability,
@@ -27,6 +23,7 @@ from console.model.fault import (
     Refusal,
     Revert,
 )
+from console.model.health.component_health import is_load_running
 from console.model.own_load import LoadPhase, LoadRequest, OwnLoadState, is_load_run
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
@@ -41,6 +38,8 @@ from console.model.session_events import (
 )
 from console.model.view import ExperimentEntry, FaultEntry, RevertProgress
 from console.storage import StorageError
+from console.util.correlation import correlate_call, get_correlation_id, use_correlation_id
+from console.util.structs import replace
 
 from . import game_master
 from .application_controller import find_unready_refusal
@@ -58,7 +57,7 @@ _DUE_WORDING = {
     InjectionState.WATCHED: ("took effect after its revert; reverting it again", "the injection was delayed"),
 }
 FRESH_DATA_TIMEOUT_S = 20.0  # a busy machine delays answers, which is no reason to refuse a fault
-NOT_CHECKED = Availability(True, known=False)
+NOT_CHECKED = Availability(ok=True, known=False)
 
 
 class Operations:
@@ -128,7 +127,15 @@ class Operations:
         if request.kind == game_master.GAME_MASTER:
             spec = game_master.GAME_MASTER_SPEC
             seconds = request.duration_s or game_master.GAME_MASTER_SPEC.default_duration_s
-            return Preview(spec.kind, (), spec.mechanism, spec.signature, "kept by the guard", seconds, "kept secret")
+            return Preview(
+                kind=spec.kind,
+                targets=(),
+                mechanism=spec.mechanism,
+                signature=spec.signature,
+                quorum="kept by the guard",
+                expires_s=seconds,
+                undo="kept secret",
+            )
         try:
             for condition in request.abort_if:
                 abort_conditions.parse_condition(condition)
@@ -161,7 +168,16 @@ class Operations:
             tried_at = asked_at if result.code == "NOT_APPLIED" else None
             begun = (i for i in self.actor.injections if i.called is not None and i.called >= asked_at)
             attempts = [i for i in begun if i.id not in self._correlation_ids] if tried_at is not None else []
-            self._emit(Refused(self._now(), request.kind, request.selector, result, tried_at, attempts))
+            self._emit(
+                Refused(
+                    t=self._now(),
+                    kind=request.kind,
+                    selector=request.selector,
+                    refusal=result,
+                    tried=tried_at,
+                    attempts=attempts,
+                )
+            )
         else:
             for injection in result:
                 self._report_injection(injection, asked_at)
@@ -422,9 +438,9 @@ class Operations:
             if kind not in OWN_LOAD_KINDS or kind not in missing:
                 entries.append(entry)
             elif state.phase is LoadPhase.RUNNING:
-                entries.append(FaultEntry(entry.fault, Availability(True)))
+                entries.append(FaultEntry(entry.fault, Availability(ok=True)))
             else:
-                entries.append(FaultEntry(entry.fault, Availability(False, missing[kind])))
+                entries.append(FaultEntry(entry.fault, Availability(ok=False, reason=missing[kind])))
         if tuple(entries) != self.faults:
             self.faults = tuple(entries)
 
@@ -451,4 +467,6 @@ class Operations:
 
 
 def _build_refused_preview(kind: str, refusal: Refusal) -> Preview:
-    return Preview(kind, (), "", "", "", 0.0, "", refusal)
+    return Preview(
+        kind=kind, targets=(), mechanism="", signature="", quorum="", expires_s=0.0, undo="", refusal=refusal
+    )

@@ -13,11 +13,11 @@ from console.model.component import Role
 from console.model.observation import Observation
 from console.model.platform import PlatformError
 from console.model.reads import PAUSE_KIND, READER
-from console.model.text import clean_line
 from console.observe.plan import Sources
 from console.observe.probe import parse_address
 from console.observe.supervised_source import Emit, run_meanwhile, supervise
 from console.tikv.address import STORE_PORT, split_address
+from console.util.safe_output import clean_line
 
 from .resources import SessionResources
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from console.model.listed_rows import Comparison, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.text import clean_line
 from console.storage import Database, StorageError, runs
+from console.util.safe_output import clean_line
 
 if TYPE_CHECKING:
     from console.storage.campaigns import StoredCampaign
@@ -121,11 +121,27 @@ def _build_begun_entry(run: BegunRun) -> ReportEntry:
     """Build the entry of a run that has not ended, or never will."""
     reason = clean_line(run.why, 400)
     return ReportEntry(
-        run.id, clean_line(run.experiment, 200), run.status, "", reason, run.place.mode, run.began_wall, 0.0
+        id=run.id,
+        experiment=clean_line(run.experiment, 200),
+        status=run.status,
+        rollback="",
+        why=reason,
+        mode=run.place.mode,
+        began_wall=run.began_wall,
+        took_s=0.0,
     )
 
 
 def _build_campaign_entry(c: StoredCampaign) -> ReportEntry:
     took = (c.ended_wall or c.began_wall) - c.began_wall
     title = f"campaign: {clean_line(c.title, 200)}"
-    return ReportEntry(c.id, title, c.state.value.upper(), "", clean_line(c.reason, 400), c.mode, c.began_wall, took)
+    return ReportEntry(
+        id=c.id,
+        experiment=title,
+        status=c.state.value.upper(),
+        rollback="",
+        why=clean_line(c.reason, 400),
+        mode=c.mode,
+        began_wall=c.began_wall,
+        took_s=took,
+    )

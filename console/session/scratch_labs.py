@@ -29,10 +29,10 @@ from console.faults.scratch.record import (
     write_record,
 )
 from console.faults.watchdog_process import open_log
-from console.model.own_process import build_own_command, build_own_environment, describe_operator
 from console.settings import get_state_dir
 from console.storage import audit
 from console.storage.database import DATABASE_FILE, open_database
+from console.util.own_process import build_own_command, build_own_environment, describe_operator
 
 from .offline_revert import close_removed_lab, revert_faults_of
 

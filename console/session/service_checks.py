@@ -16,17 +16,17 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps, json_text, text_file
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.shapes import read_mapping
 from console.boundary.web_api import ApiError, call_api
 from console.diagnose.llm.model_client import build_model_settings
-from console.model.data_folder import refuse_link
 from console.model.listed_rows import ServiceState, ServiceStatus
-from console.model.text import clean_line
 from console.settings import Settings
+from console.util.data_folder import refuse_link
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 STATE_FILE = "services.json"
 DEADLINE_S = 4.0

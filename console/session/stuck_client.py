@@ -13,7 +13,7 @@ from console.faults.load_generator import MAX_STUCK_SHARE, MIN_STUCK_S, Summary,
 from console.model.client_stats import BASELINE_INTERVALS, MIN_BASELINE_INTERVALS
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES
-from console.model.component_health import evaluate_components
+from console.model.health.component_health import evaluate_components
 from console.model.session_events import FaultRemoved, Injected, Noted, SessionEvent
 from console.model.vocabulary import ClientErrorKind
 
@@ -65,8 +65,8 @@ class ClientRestarter:
                     "the clients got nothing done after the cluster had recovered: the load generator is started again"
                 )
                 self._emit(Noted(clock.now(), "console", text, "warn"))
-                await self._operations.set_load(False)
-                await self._operations.set_load(True)
+                await self._operations.set_load(on=False)
+                await self._operations.set_load(on=True)
             elif clock.now() - self._ended < WATCHED_S:
                 continue
             self._began = self._ended = None

@@ -10,9 +10,10 @@ from functools import cache
 from console.faults.platform import load_platform
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.text import clean_lines, format_utc_second
 from console.storage import Database, StorageError, advice, tickets, watch_news
 from console.storage.search import search_texts, split_words
+from console.util.formatting import format_utc_second
+from console.util.safe_output import clean_lines
 
 from .run_reports import Reports
 

@@ -13,15 +13,14 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.detect.crashes import list_incident_crashes
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.client_stats import build_client_stats
 from console.model.cluster import Cluster, name_vantage
-from console.model.cluster_level import Level, evaluate_level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection
+from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Incident
 from console.model.session_events import (
     DiagnosisDone,
@@ -32,12 +31,14 @@ from console.model.session_events import (
     RunEnded,
     SessionEvent,
 )
-from console.model.text import clean_line, format_utc_minute, pluralize
 from console.model.ticket import Ticket, format_end, identify_cause
 from console.model.vocabulary import Symptom
 from console.storage import StorageError, tickets
 from console.storage.fault_times import link_to_faults
 from console.storage.leases import CONSOLE_LEASE, TICKET_LEASE_PREFIX, acquire_lease, find_holder, release_lease
+from console.util.formatting import format_utc_minute, pluralize
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .diagnoser import RULES_AUTHOR
 from .resources import SessionResources
@@ -216,7 +217,14 @@ class TicketWriter:
         diagnosis = diagnosed.diagnosis
         finding_count = len(incident.findings)
         has_ended = incident.ended is not None
-        return _WrittenState(ticket, finding_count, diagnosis.severity, diagnosis.fault, has_ended, diagnosis.is_over)
+        return _WrittenState(
+            ticket=ticket,
+            seen=finding_count,
+            severity=diagnosis.severity,
+            fault=diagnosis.fault,
+            ended=has_ended,
+            is_over=diagnosis.is_over,
+        )
 
     async def _write_ticket(self, diagnosed: DiagnosedIncident) -> None:
         db = self._resources.database

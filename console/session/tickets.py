@@ -8,9 +8,6 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
-from console.model.data_folder import make_private_folder, refuse_link
 from console.model.session_api import UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import Mode
@@ -18,6 +15,8 @@ from console.observe.record import RecordError, read_record
 from console.storage import Database, StorageError
 from console.storage import tickets as stored
 from console.storage.fault_times import SIMULATED_PLACES
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.structs import replace
 
 from .resources import SessionResources
 

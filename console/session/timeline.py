@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from msgspec.structs import replace
-
 from console.boundary.shapes import read_mapping
 from console.model.application import APPLICATION, ApplicationPhase, ApplicationState
 from console.model.application_stats import describe_lag, measure_silence
@@ -18,7 +16,6 @@ from console.model.failure_words import describe_failure
 from console.model.fault import HIDDEN_TITLE, Injection, Outcome
 from console.model.incident import Incident, Vantage
 from console.model.observation import CONSOLE, PLATFORM_SOURCES, Observation
-from console.model.private_text import hide_private
 from console.model.reads import READER
 from console.model.session_events import (
     FaultRemoved,
@@ -31,10 +28,13 @@ from console.model.session_events import (
     RunEnded,
     SessionEvent,
 )
-from console.model.text import clean_line, format_duration, pluralize
 from console.model.throughput_series import Loss, build_throughput_series
 from console.model.view import SIMULATED_SOURCE, TimelineEvent
 from console.model.vocabulary import Symptom
+from console.util.formatting import format_duration, pluralize
+from console.util.private_text import hide_private
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 MAX_EVENTS = 1000
 MAX_LINE_LENGTH = 1000  # characters; the result of a revert may end with a command to copy

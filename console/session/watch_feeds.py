@@ -7,10 +7,10 @@ import logging
 from collections.abc import Callable
 
 from console.diagnose.pipeline import DiagnosedIncident
-from console.model.own_process import calculate_beat_delay
 from console.model.session_events import REPOSITORY_SOURCE, Noted, SessionEvent
 from console.storage import StorageError, watch_news
 from console.storage.watch_news import UnsentAlert, read_unsent_alerts
+from console.util.own_process import calculate_beat_delay
 
 from .resources import SessionResources
 

@@ -10,9 +10,8 @@ import logging
 import uuid
 
 from console.model.cluster import Cluster
-from console.model.cluster_level import is_unobservable
 from console.model.component import natural_sort_key
-from console.model.quantity import parse_size
+from console.model.health.cluster_level import is_unobservable
 from console.storage import StorageError, watch_log
 from console.storage.watch_log import (
     MINUTE_S,
@@ -24,6 +23,7 @@ from console.storage.watch_log import (
     record_minute,
     record_watched_time,
 )
+from console.util.quantity import parse_size
 
 from .resources import SessionResources
 
@@ -66,7 +66,15 @@ class WatchLog:
         mode = self._resources.mode.value
         try:
             await record_watched_time(
-                self._resources.database, WatchedTime(self._session, self._lab, mode, seen_components, self._began, now)
+                self._resources.database,
+                WatchedTime(
+                    session=self._session,
+                    lab=self._lab,
+                    mode=mode,
+                    components=seen_components,
+                    began_wall=self._began,
+                    until_wall=now,
+                ),
             )
             await watch_log.record_sizes(self._resources.database, self._lab, now, _read_sizes(cluster))
             if minute := _sum_up_minute(cluster, self._lab, now):

@@ -61,7 +61,12 @@ def build_session(resources: SessionResources) -> Session:
         return {f.component for f in pipeline.detection.active_findings if f.component}
 
     sources = Sources(
-        resources.plan, clock, feed, lambda: pipeline.cluster.leader, list_status_addresses, list_suspects
+        plan=resources.plan,
+        clock=clock,
+        emit=feed,
+        leader=lambda: pipeline.cluster.leader,
+        status_addresses=list_status_addresses,
+        suspects=list_suspects,
     )
     usage = UsageHistory()
     inspector = ComponentInspector(resources.plan.instances, pipeline, usage)
@@ -74,7 +79,15 @@ def build_session(resources: SessionResources) -> Session:
     diagnoser = Diagnoser(clock.now, changes.note_change, report_diagnosis)
     consistency = CheckController(resources, feed, sinks.emit)
     own_load = LoadController(resources, feed, sinks.emit)
-    operations = Operations(resources, timing, diagnoser, consistency, own_load, sinks.emit, changes.note_change)
+    operations = Operations(
+        resources=resources,
+        timing=timing,
+        diagnoser=diagnoser,
+        consistency=consistency,
+        own_load=own_load,
+        emit=sinks.emit,
+        changed=changes.note_change,
+    )
 
     stuck_client = ClientRestarter(resources, operations, sinks.emit)
     sinks.add_sink(stuck_client)

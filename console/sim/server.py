@@ -28,7 +28,6 @@ from typing import Any, Self, TypeVar
 
 from aiohttp import web
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.boundary.listener import close_listener
 from console.sim.physics.world import World
@@ -38,6 +37,7 @@ from console.sim.wire.docker.app import DockerApi
 from console.sim.wire.docker.profile import ENGINE_PROFILES
 from console.sim.wire.listener import PortListener, PortState
 from console.sim.wire.ports import Ports, find_free_subnet
+from console.util.structs import replace
 
 from .physics.kernel.kernel import REGIONS_A_STORE, ClusterSpec
 from .physics.store.numbers import STATUS_PORT

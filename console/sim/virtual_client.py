@@ -152,7 +152,9 @@ class VirtualClient:
         async def answer() -> WireResponse:
             return await port.answer_request(request, _FAKE_REQUEST)
 
-        self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
+        self._request_container(
+            member.container, CLIENT_PORT, answer, draw_cpu_delay=lambda: 0.0, deadline_s=deadline_s, on_end=on_end
+        )
 
     def request_store(self, node: StoreNode, request: WireRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's status port."""
@@ -161,7 +163,14 @@ class VirtualClient:
         async def answer() -> WireResponse:
             return port.answer_request(request)
 
-        self._request_container(node.container, STATUS_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
+        self._request_container(
+            node.container,
+            STATUS_PORT,
+            answer,
+            draw_cpu_delay=port.draw_cpu_delay,
+            deadline_s=deadline_s,
+            on_end=on_end,
+        )
 
     def send_raw(self, node: StoreNode, request: RawRequest, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Send a request to a store's raw API. Its outcome has the status 200 if it was served."""
@@ -175,7 +184,9 @@ class VirtualClient:
                 await self.clock.sleep(deadline_s / 2 if request.changes is None else POLL_PERIOD_S)
             return WireResponse(503 if responses[0].error else 200, b"")
 
-        self._request_container(node.container, STORE_PORT, answer, port.draw_cpu_delay, deadline_s, on_end)
+        self._request_container(
+            node.container, STORE_PORT, answer, draw_cpu_delay=port.draw_cpu_delay, deadline_s=deadline_s, on_end=on_end
+        )
 
     def request_timestamp(self, member: PdMember, deadline_s: float, on_end: OutcomeHandler) -> None:
         """Ask a PD member for a timestamp. The outcome has the status 200 if it gave one, and 503 if it refused."""
@@ -183,7 +194,9 @@ class VirtualClient:
         async def answer() -> WireResponse:
             return WireResponse(503 if self.world.pd.timestamps.allocate(member) is None else 200, b"")
 
-        self._request_container(member.container, CLIENT_PORT, answer, lambda: 0.0, deadline_s, on_end)
+        self._request_container(
+            member.container, CLIENT_PORT, answer, draw_cpu_delay=lambda: 0.0, deadline_s=deadline_s, on_end=on_end
+        )
 
     def _request_container(
         self,

@@ -20,8 +20,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.correlation import get_correlation_id
-from console.model.text import clean_structure
+from console.util.correlation import get_correlation_id
+from console.util.safe_output import clean_structure
 
 from .audit_anchor import GENESIS_HASH, KEY_FILE, Anchor, AnchorError, Anchors, AuditKey, is_same_log
 from .connection import StorageError

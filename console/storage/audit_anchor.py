@@ -19,7 +19,7 @@ from pathlib import Path
 
 from msgspec import Struct, to_builtins
 
-from console.model.data_folder import make_private_folder, refuse_link
+from console.util.data_folder import make_private_folder, refuse_link
 
 KEY_FILE = "audit.key"
 HEAD_FILE = "audit.head"

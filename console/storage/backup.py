@@ -10,7 +10,8 @@ from typing import Any
 
 import aiosqlite
 
-from console.model.text import clean_structure, redact_secrets
+from console.util.safe_output import clean_structure
+from console.util.secrets import redact_secrets
 
 from .connection import StorageError
 from .database import Database

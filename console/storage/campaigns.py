@@ -9,11 +9,11 @@ from sqlite3 import Connection, Row
 from typing import Any
 
 from msgspec import Struct, to_builtins
-from msgspec.structs import replace
 
 from console.model.campaign import Budget, Campaign, CampaignSpending, CampaignState, ItemState, Slo, format_item_name
 from console.model.experiment import SteadyStateLimits
-from console.model.text import redact_known_secrets_in
+from console.util.secrets import redact_known_secrets_in
+from console.util.structs import replace
 
 from .database import Database
 from .leases import acquire_lease, find_holder, release_lease

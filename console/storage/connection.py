@@ -11,7 +11,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from console.model.data_folder import refuse_link
+from console.util.data_folder import refuse_link
 
 from .folder import find_network_type
 from .migrations import MIGRATION_STEPS

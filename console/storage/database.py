@@ -146,7 +146,9 @@ class Database:
         Args:
             home: An empty folder.
         """
-        return Database(home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", False)
+        return Database(
+            home / DATABASE_FILE, _InlineConnection(open_copy(home / DATABASE_FILE)), None, "", repair=False
+        )
 
     @property
     def unwritable(self) -> str:

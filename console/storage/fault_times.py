@@ -97,13 +97,13 @@ async def list_fault_times(db: Database, until: float) -> list[FaultTime]:
     )
     return [
         FaultTime(
-            r["id"],
-            r["kind"],
-            r["lab"],
-            _parse_services(r["targets"]),
-            r["began_wall"],
-            r["ended"] or r["expires_wall"],
-            r["ended"] is not None,
+            id=r["id"],
+            kind=r["kind"],
+            lab=r["lab"],
+            components=_parse_services(r["targets"]),
+            began_wall=r["began_wall"],
+            ended_wall=r["ended"] or r["expires_wall"],
+            is_over=r["ended"] is not None,
         )
         for r in rows
     ]

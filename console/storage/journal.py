@@ -13,10 +13,10 @@ from sqlite3 import Connection, Row
 from typing import Any, TypeVar
 
 from msgspec import Struct, to_builtins
-from msgspec.structs import replace
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
-from console.model.text import format_utc
+from console.util.formatting import format_utc
+from console.util.structs import replace
 
 from .connection import StorageError
 from .database import Database

@@ -29,7 +29,7 @@ async def read_arming(db: Database, lab: str) -> Arming:
     """Return the arming state of a lab; an unknown lab is armed. Raises StorageError."""
     rows = await db.fetch_rows("SELECT engaged, reason, who, at_wall FROM lever WHERE lab=?", (lab,))
     if not rows:
-        return Arming(False, "", "", 0.0)
+        return Arming(disarmed=False, reason="", who="", at_wall=0.0)
     row = rows[0]
     return Arming(bool(row["engaged"]), row["reason"], row["who"], row["at_wall"])
 

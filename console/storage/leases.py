@@ -16,7 +16,7 @@ from sqlite3 import Connection
 
 from msgspec import Struct
 
-from console.model.text import format_utc
+from console.util.formatting import format_utc
 
 from .database import Database
 

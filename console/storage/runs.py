@@ -12,7 +12,7 @@ from msgspec.structs import fields
 
 from console.model.experiment import Run
 from console.model.run_facts import RunFacts
-from console.model.text import redact_known_secrets, redact_known_secrets_in
+from console.util.secrets import redact_known_secrets, redact_known_secrets_in
 
 from .database import Database
 

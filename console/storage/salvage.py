@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 
 from console.model.fault import InjectionState
-from console.model.text import pluralize
+from console.util.formatting import pluralize
 
 from .migrations import MIGRATION_STEPS
 from .snapshot import read_page_size

@@ -7,7 +7,7 @@ import re
 from msgspec import Struct
 
 from console.model.listed_rows import FoundIn, SearchResult
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .connection import StorageError
 from .database import Database

@@ -128,13 +128,13 @@ def _parse_begun_run(row: Row) -> BegunRun:
     place = RunLocation(row["project"], row["mode"], row["lab"], row["owner"], row["record"])
     process = ProcessIdentity(row["pid"], row["process"], row["boot"])
     return BegunRun(
-        row["id"],
-        row["experiment"],
-        row["source"],
-        row["max_targets"],
-        place,
-        row["began_wall"],
-        row["folder"],
-        process,
-        row["broke"],
+        id=row["id"],
+        experiment=row["experiment"],
+        source=row["source"],
+        max_targets=row["max_targets"],
+        place=place,
+        began_wall=row["began_wall"],
+        folder=row["folder"],
+        process=process,
+        broke=row["broke"],
     )

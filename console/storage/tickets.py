@@ -16,8 +16,8 @@ from msgspec import Struct
 from msgspec.structs import fields
 
 from console.model.diagnosis import SEVERITIES
-from console.model.text import clean_line, clean_structure
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
+from console.util.safe_output import clean_line, clean_structure
 
 from .database import Database
 
@@ -81,7 +81,14 @@ async def record_incident(db: Database, actor: str, s: IncidentSnapshot) -> str:
                 (s.began_wall, state, s.severity, old["id"]),
             )
             message = f"occurrence {old['count'] + 1}"
-            _add_entry(connection, old["id"], actor, "reopened" if is_resolved else "back", message, s.began_wall)
+            _add_entry(
+                connection,
+                old["id"],
+                actor,
+                entry_kind="reopened" if is_resolved else "back",
+                text=message,
+                at_wall=s.began_wall,
+            )
         severity = s.severity if has_recurred else max(s.severity, old["severity"], key=SEVERITIES.index)
         has_more_evidence = (
             has_recurred or s.record == old["record"] != "" or len(s.evidence) >= len(json.loads(old["evidence"]))
@@ -124,7 +131,9 @@ async def record_end(db: Database, actor: str, ticket: str, at_wall: float, reas
             "UPDATE tickets SET over_wall = ?, last_wall = max(last_wall, ?), state = ? WHERE id = ?",
             (at_wall, at_wall, old["state"] if is_held else TicketState.RESOLVED, ticket),
         )
-        _add_entry(connection, ticket, actor, "over", f"{reason}; held" if is_held else reason, at_wall)
+        _add_entry(
+            connection, ticket, actor, entry_kind="over", text=f"{reason}; held" if is_held else reason, at_wall=at_wall
+        )
 
     await db.transact(write_end)
 
@@ -278,7 +287,9 @@ def _open_ticket(connection: Connection, actor: str, s: IncidentSnapshot, texts:
     )
     marks = ", ".join("?" * len(values))
     connection.execute(f"INSERT INTO tickets VALUES ({marks})", values)  # noqa: S608 - question marks
-    _add_entry(connection, f"T{number}", actor, "opened", f"{s.component}: {s.symptom}", s.began_wall)
+    _add_entry(
+        connection, f"T{number}", actor, entry_kind="opened", text=f"{s.component}: {s.symptom}", at_wall=s.began_wall
+    )
     return f"T{number}"
 
 

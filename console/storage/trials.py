@@ -8,7 +8,7 @@ from sqlite3 import Connection
 
 from msgspec import Struct
 
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .database import Database
 

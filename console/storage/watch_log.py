@@ -38,7 +38,12 @@ async def record_watched_time(db: Database, w: WatchedTime) -> None:
 async def list_watched_times(db: Database, since: float, until: float, modes: Sequence[str]) -> list[WatchedTime]:
     """Return the watched periods that overlap a time span. Raises StorageError."""
     rows = await db.fetch_rows("SELECT * FROM watched WHERE until_wall > ? AND began_wall < ?", (since, until))
-    watched_times = [WatchedTime(r[0], r[1], r[2], tuple(json.loads(r[3])), r[4], r[5]) for r in rows]
+    watched_times = [
+        WatchedTime(
+            session=r[0], lab=r[1], mode=r[2], components=tuple(json.loads(r[3])), began_wall=r[4], until_wall=r[5]
+        )
+        for r in rows
+    ]
     return [w for w in watched_times if w.mode in modes]
 
 

@@ -15,9 +15,9 @@ from sqlite3 import Connection
 import msgspec
 
 from console.boundary import caps, text_file
-from console.model.data_folder import refuse_link
 from console.model.session_events import RepositoryEvent
-from console.model.text import clean_line
+from console.util.data_folder import refuse_link
+from console.util.safe_output import clean_line
 
 from .database import Database
 

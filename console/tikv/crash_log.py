@@ -17,7 +17,7 @@ from datetime import datetime
 from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
 from console.model.platform import PlatformError
-from console.model.text import clean_line, clean_lines
+from console.util.safe_output import clean_line, clean_lines
 
 LOG = logging.getLogger(__name__)
 START_MARK = "Welcome to"  # every server logs it when it starts

@@ -21,7 +21,8 @@ from console.boundary import caps, http_body, json_text
 from console.boundary.error_page import is_html, quote_body
 from console.boundary.http_client import HttpError
 from console.boundary.shapes import read_mapping
-from console.model.text import clean_line, register_credentials
+from console.util.safe_output import clean_line
+from console.util.secrets import register_credentials
 
 from .address import PD_API, PD_PING
 from .http_connections import HttpConnections
@@ -163,7 +164,10 @@ class PdClient:
             # response that arrives slowly has twice that time in all.
             async with asyncio.timeout(2 * deadline):
                 status, content = await self.tls.connect_by_name(
-                    url, lambda name: self._send_request(method, url + path, body, headers, deadline, name, count_only)
+                    url,
+                    lambda name: self._send_request(
+                        method, url + path, body, headers, deadline_s=deadline, name=name, count_only=count_only
+                    ),
                 )
             if as_text and status == 200:
                 response = PdResponse(member, status, content.decode(errors="replace"))
@@ -179,7 +183,13 @@ class PdClient:
             response = PdResponse(member, error=type(error).__name__, message=str(error)[:200])
         elapsed_ms = round((time.perf_counter() - began) * 1000, 1)
         return PdResponse(
-            member, response.status, response.body, response.text, response.error, response.message, elapsed_ms
+            member=member,
+            status=response.status,
+            body=response.body,
+            text=response.text,
+            error=response.error,
+            message=response.message,
+            rtt_ms=elapsed_ms,
         )
 
     async def _send_request(
@@ -222,19 +232,30 @@ def decode_answer(member: str, status: int, content: bytes) -> PdResponse:
     if status >= 300:
         return PdResponse(member, status, text, text)
     if is_page:
-        return PdResponse(member, status, None, text, BAD_ANSWER, f"an HTML page instead of JSON: {text}")
+        return PdResponse(
+            member=member,
+            status=status,
+            body=None,
+            text=text,
+            error=BAD_ANSWER,
+            message=f"an HTML page instead of JSON: {text}",
+        )
     if not content.strip():
         return PdResponse(member, status)
     try:
         return PdResponse(member, status, json_text.decode_json(content, caps.PD_RESPONSE), text)
     except caps.ExcessError as error:
-        return PdResponse(member, status, None, text, BAD_ANSWER, f"an answer of {error}")
+        return PdResponse(
+            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message=f"an answer of {error}"
+        )
     except ValueError:
         # PD answers commands with a plain sentence.
         plain = not text.startswith(("{", "[")) and len(content) <= 300
         if plain:
             return PdResponse(member, status, text, text)
-        return PdResponse(member, status, None, text, BAD_ANSWER, "the answer is not JSON")
+        return PdResponse(
+            member=member, status=status, body=None, text=text, error=BAD_ANSWER, message="the answer is not JSON"
+        )
 
 
 async def discover_members(client: PdClient, urls: Iterable[str]) -> dict[str, str]:

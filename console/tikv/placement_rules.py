@@ -13,7 +13,7 @@ from typing import Any, Literal
 import msgspec
 from msgspec import Struct
 
-from console.model.cluster_level import DEFAULT_REPLICAS
+from console.model.health.cluster_level import DEFAULT_REPLICAS
 
 from .pd_responses import ResponseError
 

@@ -139,7 +139,7 @@ class RawClient:
     async def read_checksum(self, region: RegionRoute, store: int, start: bytes, end: bytes) -> RawResult:
         """Find the `Checksum` of a range on one replica, as `read_replica` finds a value."""
         fields = {"ranges": [{"start_key": start, "end_key": end}]}
-        result, response = await self._call("RawChecksum", start, fields, region, store, _REPLICA_READ)
+        result, response = await self._call("RawChecksum", start, fields, region, store=store, flags=_REPLICA_READ)
         if response is None:
             return result
         return RawResult(OperationOutcome.DONE, result.store, (Checksum(response.checksum, response.total_kvs),))

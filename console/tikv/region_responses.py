@@ -8,8 +8,8 @@ from typing import Any
 
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
-from console.model.finite_number import parse_int, read_finite
-from console.model.text import clean_line
+from console.util.finite_number import parse_int, read_finite
+from console.util.safe_output import clean_line
 
 from .pd_responses import ResponseError, reduce_operators
 

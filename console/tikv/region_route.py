@@ -10,8 +10,8 @@ from urllib.parse import quote
 from msgspec import Struct, field
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
+from console.util.finite_number import parse_int
 
 from .pd_client import PdClient
 from .region_responses import is_learner
@@ -64,7 +64,14 @@ def parse_region(body: Any) -> RegionRoute | None:
     with contextlib.suppress(ValueError):
         start, end = (bytes.fromhex(str(row.get(name) or "")) for name in ("start_key", "end_key"))
         if peers and all(map(_is_id, (row.get("id"), *epoch.values()))):
-            return RegionRoute(row["id"], start, end, epoch, peers, leader if leader in peers else next(iter(peers)))
+            return RegionRoute(
+                id=row["id"],
+                start=start,
+                end=end,
+                epoch=epoch,
+                peers=peers,
+                leader=leader if leader in peers else next(iter(peers)),
+            )
     return None
 
 

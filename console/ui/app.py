@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from pkgutil import resolve_name
 
-from msgspec.structs import replace
 from rich.console import RenderableType
 from textual import on
 from textual.message_pump import MessagePump
@@ -20,12 +19,13 @@ from console.extras import load_extra
 from console.log import LOG_FILE
 from console.model.consistency import CHECKED_COMPONENT
 from console.model.session_api import SessionApi
-from console.model.text import clean_block, clean_line
 from console.model.view import DrillEntry, TimelineEvent, View
 from console.ui.overlays.base import Overlay
 from console.ui.screens.base import ConsoleScreen, ScreenApp
 from console.ui.screens.dashboard import Dashboard
 from console.ui.styled_text import STYLE_NAMES, TEXT_STYLE
+from console.util.safe_output import clean_block, clean_line
+from console.util.structs import replace
 
 from . import themes
 from .host import build_blank_view

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from console.boundary.thread_pool import install_thread_pool
 from console.log import LOG_FILE
-from console.model.own_process import calculate_beat_delay
+from console.util.own_process import calculate_beat_delay
 
 from .shutdown import CRASH_EXIT_CODE, is_terminal_gone, list_terminals
 from .terminal.plain_characters import make_plain

@@ -10,8 +10,9 @@ from pathlib import Path
 from textual.timer import Timer
 
 from console.model.session_api import Demo, Live, SessionApi, Transport
-from console.model.text import clean_line, pluralize
 from console.model.view import View
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
 
 from . import themes
 from .keys import Key

@@ -20,25 +20,18 @@ from rich.terminal_theme import TerminalTheme
 from rich.text import Text
 
 from console.model.cluster import Cluster
-from console.model.cluster_status import build_cluster_status
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import list_components
 from console.model.consistency import CheckState, format_analysis
 from console.model.crash import SILENT_END
-from console.model.data_folder import make_private_folder, refuse_link
 from console.model.fault_outcome import NOT_NAMED, OVER_FIRST, REVERTED_FIRST, FaultOutcome, build_outcome
-from console.model.private_text import hide_private
-from console.model.text import (
-    clean_line,
-    escape_markdown,
-    escape_markdown_cell,
-    format_duration,
-    format_table_head,
-    join_words,
-    pluralize,
-)
+from console.model.health.cluster_status import build_cluster_status
+from console.model.health.component_health import list_components
 from console.model.view import Mode, Timer, View
 from console.tikv.server_ends import is_ending_fault, list_possible_crashes, list_seen_crashes
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.formatting import format_duration, format_table_head, join_words, pluralize
+from console.util.private_text import hide_private
+from console.util.safe_output import clean_line, escape_markdown, escape_markdown_cell
 
 from .formatting import format_seconds
 from .panes.check_line import draw_check_legend, draw_check_line

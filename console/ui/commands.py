@@ -8,17 +8,17 @@ from msgspec import Struct, field
 
 from console.extras import load_extra
 from console.model.component import natural_sort_key
-from console.model.component_health import list_plain_servers
 from console.model.fault import Fault
-from console.model.finite_number import parse_decimal
+from console.model.health.component_health import list_plain_servers
 from console.model.own_load import parse_load_request
-from console.model.quantity import parse_quantity
-from console.model.text import find_nearest
 from console.model.theme_names import THEME_NAMES
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.tikv.names import is_open_selector
 from console.ui.overlays.inject import list_targets
+from console.util.finite_number import parse_decimal
+from console.util.formatting import find_nearest
+from console.util.quantity import parse_quantity
 
 from .keys import Key, list_command_keys
 
@@ -189,7 +189,7 @@ def _parse_injection(words: Sequence[str], view: View) -> Command | Problem:
         except ValueError as error:
             return Problem(f"{name}: {error}" if equals else f"{option} is neither a number of seconds nor NAME=VALUE")
     duration = params.pop("duration", None)
-    return Command("inject", " ".join(words), kind, target, duration, params)
+    return Command("inject", text=" ".join(words), kind=kind, target=target, number=duration, params=params)
 
 
 # completing

@@ -300,10 +300,10 @@ class IntentRunner:
 
     async def _set_load(self, live: Live, words: str) -> None:
         if words == "stop":
-            self._app.show_notice(await live.set_load(False), "info")
+            self._app.show_notice(await live.set_load(on=False), "info")
             return
         self._app.show_notice("starting the load…", "info")
-        self._app.show_notice(await live.set_load(True, parse_load_request(words)), "info")
+        self._app.show_notice(await live.set_load(on=True, request=parse_load_request(words)), "info")
 
     async def _switch_load(self, live: Live) -> None:
         self._app.show_notice("stopping the load…" if self._app.view.load_on else "starting the load…", "info")

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from msgspec import Struct
-from msgspec.structs import replace
 from textual.binding import Binding
+
+from console.util.structs import replace
 
 
 class Where(StrEnum):

@@ -9,9 +9,9 @@ from typing import Any
 
 from textual.app import App
 
-from console.model.data_folder import make_private_folder, refuse_link
-from console.model.text import redact_secrets
 from console.model.view import View
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.secrets import redact_secrets
 
 
 def copy_text(app: App[Any], text: str, file: Path | None) -> str:

@@ -16,7 +16,7 @@ from typing import Final
 from console.model.exit_codes import ExitCode
 from console.model.fault import Outcome, Revert
 from console.model.session_api import SessionApi
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 CRASH_EXIT_CODE: Final = 1
 FORCED_EXIT_S: Final = 5.0  # time for a thread that is stuck on a dead terminal, once the session is closed

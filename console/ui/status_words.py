@@ -5,8 +5,8 @@ from __future__ import annotations
 from enum import StrEnum
 
 from console.model.cluster import MAX_UNREAD_LINES, Interval, SourceHealth
-from console.model.cluster_status import Impact
 from console.model.fault import Injection, InjectionState
+from console.model.health.cluster_status import Impact
 from console.model.view import Mode, View
 
 IMPACT_TONES = {

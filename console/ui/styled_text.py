@@ -9,7 +9,7 @@ from itertools import groupby
 
 from rich.cells import cell_len, set_cell_size
 
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 Span = tuple[str, str]
 Line = tuple[Span, ...]

@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 from msgspec import Struct
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from .styled_text import Line, Span, count_cells, cut, line, measure_width
 

@@ -106,9 +106,9 @@ class Border(NamedTuple):
     vertical: str
 
 
-ROUND_BORDER = Border("╭", "╮", "╯", "╰", "─", "│")
-SINGLE_BORDER = Border("┌", "┐", "┘", "└", "─", "│")
-HEAVY_BORDER = Border("┏", "┓", "┛", "┗", "━", "┃")
+ROUND_BORDER = Border("╭", top_right="╮", bottom_right="╯", bottom_left="╰", horizontal="─", vertical="│")
+SINGLE_BORDER = Border("┌", top_right="┐", bottom_right="┘", bottom_left="└", horizontal="─", vertical="│")
+HEAVY_BORDER = Border("┏", top_right="┓", bottom_right="┛", bottom_left="┗", horizontal="━", vertical="┃")
 
 # theme name: frame of a pane, frame of the focused pane
 BORDERS_BY_THEME: Mapping[str, tuple[Border, Border]] = {

@@ -8,11 +8,10 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from console.model.own_process import BEAT_S, REST_BEAT_S, calculate_beat_delay
 from console.model.session_api import SessionApi
 from console.model.view import View
+from console.util.own_process import BEAT_S, REST_BEAT_S, calculate_beat_delay
+from console.util.structs import replace
 
 SILENCE_NOTICE_S = 3.0  # probes run twice a second, so a longer silence is worth a notice
 CALM_FRAME_PERIOD_S = 2.0  # between two frames while nothing happens

@@ -15,7 +15,7 @@ from pathlib import Path
 from aiohttp import web
 from textual_serve.server import Server
 
-from console.model.own_process import build_own_command
+from console.util.own_process import build_own_command
 
 LOOPBACK_HOST = "127.0.0.1"
 COOKIE_NAME = "chaos-console"

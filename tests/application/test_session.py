@@ -11,8 +11,8 @@ from console.demo.script import find_script
 from console.demo.tape.virtual_session import open_virtual_session, play_demo, run_in_virtual_time
 from console.experiments.application_verdict import APPLICATION_FAULTS, FaultTrial, Survival
 from console.experiments.runs.application_test import ApplicationTest
-from console.model.cluster_status import build_cluster_status
 from console.model.fault import InjectionRequest
+from console.model.health.cluster_status import build_cluster_status
 from console.session.application_controller import NotReadyError
 from console.settings import ApplicationSettings
 from console.sim.application import SimulatedApplication

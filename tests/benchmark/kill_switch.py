@@ -65,7 +65,7 @@ def _build_recorder(times: list[float]) -> Any:
 async def _inject_faults(actor: Actor, count: int) -> None:
     for n in range(count):
         now = time.monotonic()
-        fresh = Cluster(t=now, sources={"docker": SourceHealth("docker", True, now, now, now)})
+        fresh = Cluster(t=now, sources={"docker": SourceHealth("docker", ok=True, since=now, at=now, last_ok=now)})
         request = InjectionRequest(FAULT_KINDS[n % len(FAULT_KINDS)], f"tikv{n}", {}, 600, allow_quorum_loss=True)
         done = await actor.inject(request, partial(tuple, (fresh, now)))
         assert not isinstance(done, Refusal), done

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 from tests.local_http import LocalHttp, LocalResponse, serve_http
 
 

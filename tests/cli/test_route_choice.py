@@ -16,7 +16,7 @@ def send_to_files(folder, *, gate_passed):
         AlertRoute(name="lead", to=f"file:{folder}/lead", sources=["runs"]),
         AlertRoute(name="pager", to=f"file:{folder}/pager"),
     ]
-    gates = (GateResult("Rollback Complete", True, gate_passed, ""),)
+    gates = (GateResult("Rollback Complete", mandatory=True, passed=gate_passed, message=""),)
     run = Run(
         "r1",
         load_experiment("tier-client"),

@@ -8,9 +8,9 @@ import pytest
 
 from console.cluster.fold import fold_all
 from console.model.cluster import Cluster
-from console.model.cluster_level import find_lost_majority
 from console.model.component import Role
-from console.model.component_health import (
+from console.model.health.cluster_level import find_lost_majority
+from console.model.health.component_health import (
     Condition,
     evaluate_components,
     evaluate_member,

@@ -10,10 +10,10 @@ import pytest
 from console.cluster.fold import fold, fold_all
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.model.cluster import Cluster
-from console.model.cluster_level import list_reasons
 from console.model.component import Role
-from console.model.component_health import evaluate_components
-from console.model.health_problems import list_notes
+from console.model.health.cluster_level import list_reasons
+from console.model.health.component_health import evaluate_components
+from console.model.health.health_problems import list_notes
 from console.model.measures import measure_cluster
 from console.model.observation import DOCKER, YCSB, Observation, build_instance_event
 from console.observe.tikv_metrics import reduce_sql_metrics

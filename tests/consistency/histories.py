@@ -11,9 +11,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.consistency import Operation, OperationOutcome
+from console.util.structs import replace
 
 END_OF_HISTORY = '{"type": "end"}\n'
 

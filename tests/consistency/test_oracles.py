@@ -7,7 +7,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.consistency import recorder
 from console.consistency.config import CONCLUDE_LINE, build_config
@@ -25,6 +24,7 @@ from console.sim.server import SimServer
 from console.storage import Database
 from console.tikv.grpc_channel import Endpoint
 from console.tikv.timestamp_client import TimestampClient
+from console.util.structs import replace
 
 from .test_recorder import FAULT_S, SIMULATED_FAULTS, TARGETS_BY_ACT, count_zones, keep_advancing, stage_fault
 

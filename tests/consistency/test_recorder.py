@@ -210,7 +210,7 @@ def test_check_load_is_no_incident_and_a_violation_is_one() -> None:
             assert session.view().incidents == ()
             assert session.consistency.state is not None
             assert "-" not in "".join(lane for tick in session.consistency.state.ticks for lane in tick.lanes)
-            assert session.consistency.set_stale_reads(True)
+            assert session.consistency.set_stale_reads(on=True)
             assert await session.wait_until(lambda: bool(session.view().verdicts), 30)
             (verdict,) = session.view().verdicts.values()
             assert (verdict.fault, verdict.component) == (FaultWord.INCONSISTENCY, "data")

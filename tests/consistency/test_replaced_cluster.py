@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from console.consistency import recorder
 from console.consistency.config import CheckConfig, build_config
@@ -23,6 +23,7 @@ from console.settings import Settings
 from console.storage import Database
 from console.storage.check_keys import add_keys
 from console.tikv.cluster_identity import ClusterIdentity, ClusterReplacedError
+from console.util.structs import replace
 
 from .test_recorder import keep_advancing
 from .test_sql import build_lab

@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.consistency.config import build_config
 from console.consistency.oracles.settling import SettlingChecker
@@ -15,6 +14,7 @@ from console.model.oracles import OracleResult
 from console.settings import Settings
 from console.tikv.pd_client import PdResponse
 from console.tikv.timestamp_client import LOGICAL_BITS
+from console.util.structs import replace
 
 from .test_sql import build_lab
 

@@ -11,9 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import aiomysql
-import msgspec
 import pytest
-from msgspec.structs import replace
 
 from console.consistency.config import build_config
 from console.consistency.consent import preview_check
@@ -32,6 +30,7 @@ from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
 from console.storage import Database
 from console.tikv.cluster_identity import ClusterIdentity
+from console.util.structs import replace
 
 from .test_recorder import keep_advancing
 
@@ -131,7 +130,7 @@ def test_no_statement_goes_to_the_tidb_of_another_cluster(server: SqlStandIn) ->
 def run_check(folder: Path, server: SqlStandIn) -> CheckState:
     async def play() -> CheckState:
         lab, db = build_lab(), Database.open_in_memory(folder)
-        order = msgspec.structs.replace(build_config(lab, db.path, Settings(), "run-1", 3), through_sql=True)
+        order = replace(build_config(lab, db.path, Settings(), "run-1", 3), through_sql=True)
         running = WorldRecorder(lab, db, order)
         ticking = asyncio.create_task(keep_advancing(lab))
         states = running.follow_states()

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.demo.captions import describe_detection, describe_explanations, summarize_demo
 from console.model.consistency import Analysis, CheckState, Verdict
 from console.model.fault_outcome import FaultOutcome
 from console.model.view import Timer
+from console.util.structs import replace
 
 LANE_TIMES = {"docker": 10.1, "probe": 10.4, "pd": 25.7, "workload": None}
 
@@ -43,7 +43,9 @@ def test_detection_caption_says_that_pd_cannot_notice_a_kind() -> None:
     ],
 )
 def test_the_last_caption_says_what_clients_and_data_suffered(check: CheckState | None, words: str) -> None:
-    outcome = FaultOutcome("kill tikv1", 0.1, 19.0, "clients stalled 12 s", True, False, False)
+    outcome = FaultOutcome(
+        "kill tikv1", 0.1, 19.0, "clients stalled 12 s", is_injected=True, is_in_force=False, began_before_session=False
+    )
     assert summarize_demo(outcome, check) == f"The fault was seen in 0.1 s, clients stalled 12 s, and {words}."
 
 

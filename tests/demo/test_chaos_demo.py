@@ -41,7 +41,9 @@ def test_the_fault_of_another_process_outlasts_the_demo(play, monkeypatch):
         monkeypatch.setenv("DOCKER_HOST", server.start().docker_host)
         with suppress(DemoFailedError):
             play()
-        assert [(i.id, i.state) for i in asyncio.run(list_injections(True))] == [("x1", InjectionState.VERIFIED)]
+        assert [(i.id, i.state) for i in asyncio.run(list_injections(everything=True))] == [
+            ("x1", InjectionState.VERIFIED)
+        ]
 
 
 def test_the_report_of_a_demo_names_the_target_that_was_chosen(tmp_path, monkeypatch):

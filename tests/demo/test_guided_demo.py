@@ -16,9 +16,9 @@ from console.demo.guided_demo import MAX_DEMO_S, GuidedDemo
 from console.demo.script import load_scripts
 from console.demo.stage import PlayOptions
 from console.model.cluster import Cluster, Interval, PdStore, Probe, Store, Workload
-from console.model.cluster_level import Level
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
+from console.model.health.cluster_level import Level
 from console.model.observation import Reach
 from console.model.session_api import RefusedError
 from console.model.view import Chapter, Mode, Timer, View
@@ -124,8 +124,8 @@ class DemoSession:
     def wake_waiting(self) -> None:
         pass
 
-    def hide_opinion(self, covered: bool) -> None:
-        self.covered = covered
+    def hide_opinion(self, hidden: bool) -> None:
+        self.covered = hidden
 
     @property
     def timing(self) -> Any:

@@ -15,7 +15,9 @@ def test_the_notes_follow_the_demo_to_its_end(tmp_path: Path) -> None:
     steps = iter(
         [
             lambda: notes.write_chapter(
-                Chapter(3, 7, "Fault", "A store is killed.", False, "Ask who sees it.", "Detection")
+                Chapter(
+                    3, 7, "Fault", "A store is killed.", waiting=False, notes="Ask who sees it.", following="Detection"
+                )
             ),
             lambda: notes.write_chapter(Chapter(7, 7, "Report", "The results.")),
             notes.write_end,

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from console.detect import Detection
-from console.model.cluster_level import Level, evaluate_level
+from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Incident
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom

@@ -18,7 +18,9 @@ def test_silence_counts_once_the_engine_has_answered(engine_answered_at: float, 
     cluster = Cluster(
         t=30.0,
         instances={"ycsb": Instance("ycsb", "ycsb", Role.LOAD, "running", host="b")},
-        sources={"docker@b": SourceHealth("docker@b", True, 0.0, engine_answered_at, engine_answered_at)},
+        sources={
+            "docker@b": SourceHealth("docker@b", ok=True, since=0.0, at=engine_answered_at, last_ok=engine_answered_at)
+        },
         workload=Workload(intervals, last_summary=20.0),
     )
     ledger = Ledger()

@@ -6,7 +6,6 @@ import math
 from collections.abc import Sequence
 
 import pytest
-from msgspec.structs import replace
 
 from console.detect.crashes import OrderedEnd, list_crashes
 from console.diagnose.pipeline import DiagnosisPipeline
@@ -14,6 +13,7 @@ from console.model.crash import CRASH_LOG_KIND, SHUT_DOWN, SILENT_END
 from console.model.observation import Observation
 from console.model.view import Timer
 from console.ui.closing_card import ClosingCard
+from console.util.structs import replace
 from tests.ui import fakes
 
 from .builders import Stream, build_event

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.detect.fusion import ROLLING_PAUSE_S, Fusion
 from console.detect.symptoms import SYMPTOMS
@@ -12,6 +11,7 @@ from console.diagnose.rules import rank_hypotheses
 from console.model.cluster import Cluster, Observer
 from console.model.incident import Finding, Incident
 from console.model.vocabulary import FaultWord, Symptom
+from console.util.structs import replace
 
 FAULT_BY_FACT = {
     Symptom.EXITED: FaultWord.KILL,

@@ -9,7 +9,7 @@ import pytest
 from console.detect import Detection
 from console.diagnose.evidence import gather_evidence
 from console.diagnose.signatures import Clue
-from console.model.component_health import evaluate_store
+from console.model.health.component_health import evaluate_store
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Observation
 from console.model.vocabulary import Symptom

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.cluster.fold import fold_all
 from console.detect.detectors.slow_score import SlowScoreDetector
@@ -13,6 +12,7 @@ from console.model.incident import Finding, Vantage
 from console.model.observation import Observation, Reach
 from console.model.vocabulary import Symptom
 from console.tikv.pd_responses import reduce_stores
+from console.util.structs import replace
 
 from .builders import run_detector
 

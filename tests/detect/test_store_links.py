@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.detect.detectors.store_links import StoreLinksDetector
 from console.detect.ledger import Ledger
 from console.model.cluster import Cluster, PdStore, Probe, Store, StoreMetrics
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
+from console.util.structs import replace
 
 from .builders import run_detector
 

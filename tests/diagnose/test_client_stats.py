@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.cluster import fold
 from console.diagnose.client_words import NOT_MEASURED, describe_client_stats
@@ -23,6 +22,7 @@ from console.sim.physics.world import World
 from console.ui.host import BLANK_VIEW
 from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_parts, compose_header
+from console.util.structs import replace
 
 MAX_ERROR_S = 2.0
 CLAIMS = ("kept their speed", "keep their speed", "were slowed", "at worst", "Clients")
@@ -168,7 +168,11 @@ def test_the_header_shows_a_stall_in_place_of_the_counters() -> None:
     def read_header_after(seconds: float) -> str:
         run.world.advance(run.world.now + seconds)
         view = replace(BLANK_VIEW, cluster=run.pipeline.cluster, now=run.observer.t, starting="")
-        return get_plain_text(compose_header(build_header_parts(view, True, False, 0, False), "kill", 160))
+        return get_plain_text(
+            compose_header(
+                build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False), "kill", 160
+            )
+        )
 
     assert "requests/s" in read_header_after(15)
     target = next(c for c in run.world.engine.containers.values() if c.service == "tikv1")

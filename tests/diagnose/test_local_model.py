@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.diagnose.llm.message import DiagnosisAnswer, NarrativeText, Thinking, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, build_model_settings
 from console.settings import DiagnoseSettings
+from console.util.structs import replace
 from tests.local_http import LocalHttp, LocalResponse, serve_http
 from tests.model_server import ModelBehaviour, ScriptedEndpoint, serve_model
 

@@ -13,7 +13,6 @@ import pytest
 from aiohttp import web
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.diagnose.llm.answer import parse_answer
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, TOKEN_BUDGET, Bundle, build_bundle, measure_size
@@ -23,8 +22,9 @@ from console.diagnose.llm.prompt import build_system_prompt, build_user_text
 from console.model.cluster import Cluster, Instance, Store
 from console.model.component import Role
 from console.model.fault_catalogue import FAULTS
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
-from tests.model.secret_shapes import PASSWORD_TEXTS
+from tests.util.secret_shapes import PASSWORD_TEXTS
 
 from .test_model_client import API_KEY, build_kill_bundle, observe_kill
 

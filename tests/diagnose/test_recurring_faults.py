@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import SURE_CONFIDENCE
@@ -15,6 +14,7 @@ from console.sim.evaluate.simulated_observer import SimObserver
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.physics.world import World
+from console.util.structs import replace
 
 pytestmark = pytest.mark.thorough
 QUIET_S = 30.0

@@ -11,8 +11,8 @@ from console.diagnose.evidence import Evidence
 from console.diagnose.pipeline import DiagnosisPipeline
 from console.diagnose.rules import REASSURING_CLUES, rank_hypotheses, score_signature
 from console.diagnose.signatures import Signature, load_signatures
-from console.model.cluster_level import Level, evaluate_level
 from console.model.component import Role
+from console.model.health.cluster_level import Level, evaluate_level
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import FaultWord, Symptom
 from tests.detect.builders import REFUSED_ANSWER, SILENT_ANSWER, Stream, build_event

@@ -9,7 +9,7 @@ import pytest
 
 from console.diagnose.client_words import describe_client_stats
 from console.model.client_stats import build_client_stats, measure_present_stall, measure_present_timestamp_stall
-from console.model.cluster_status import build_cluster_status
+from console.model.health.cluster_status import build_cluster_status
 from console.model.observation import Observation, is_urgent
 from console.model.reads import READER
 from console.session.timeline import Timeline

@@ -15,9 +15,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from msgspec.structs import replace
-
 from console.platforms.docker.faults.helper import HELPER_IMAGE, LAB_LABEL
+from console.util.structs import replace
 from tests.faults.bed import LOAD, MEMBERS, SERVICES, STORES, Bed
 from tests.faults.fixtures import KINDS
 

@@ -12,8 +12,8 @@ import pytest
 import pytest_asyncio
 
 from console.model.component import Role
-from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.health.component_health import evaluate_components
 from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options

@@ -11,7 +11,6 @@ import pytest
 import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.experiments import budget, library
 from console.experiments.campaign_file import (
@@ -26,6 +25,7 @@ from console.experiments.parser import FileProblem, parse_document, read_documen
 from console.experiments.validation import check_experiment
 from console.model.campaign import Budget, Campaign, CampaignItem, CampaignSpending, Slo
 from console.model.experiment import Experiment, Sample, SteadyStateLimits
+from console.util.structs import replace
 
 SLO_FIELDS = {"availability": 99.9, "window": 86400}
 

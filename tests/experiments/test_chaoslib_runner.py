@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
@@ -17,6 +16,7 @@ from console.experiments.validation import check_experiment
 from console.extras.converters.importer import convert_experiment
 from console.model.experiment import Experiment, HypothesisState, ProbeResult, Sample, Status, Step
 from console.model.fault import Outcome
+from console.util.structs import replace
 
 from .test_protocol import FakeWorld
 
@@ -163,7 +163,8 @@ async def test_foreign_actions_and_rollbacks_are_run() -> None:
 
 async def test_failed_foreign_hypothesis_stops_the_run_before_any_action() -> None:
     bad = HypothesisState(
-        False, (ProbeResult("right-version", False, "2.7"), ProbeResult("covered", None, "not asked"))
+        met=False,
+        probes=(ProbeResult("right-version", met=False, message="2.7"), ProbeResult("covered", None, "not asked")),
     )
     world = Performing(states=[bad])
     course = await Execution(import_experiment(), world, lambda what, said: None).run()

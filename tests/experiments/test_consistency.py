@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.main import run as run_command
 from console.consistency.history import History
@@ -40,6 +39,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings
 from console.storage import runs
+from console.util.structs import replace
 from tests.reports.test_finding_archive import read_archive
 from tests.unhurried import relax_deadlines
 
@@ -160,7 +160,7 @@ def explore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
 
     def run(worlds: Any, *options: str) -> dict[str, Any]:
         async def play(
-            _: Any, experiment: Any, home: Path, db: Any, emit: Any, run_id: str, seen: Any, *more: Any
+            _: Any, experiment: Any, home: Path, db: Any, emit: Any, run_id: str, seen: Any, **more: Any
         ) -> Run:
             (home / "experiments" / run_id).mkdir(parents=True)
             seen(RunState(experiment))

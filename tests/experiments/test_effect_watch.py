@@ -9,8 +9,8 @@ from console.experiments.criteria import RunMeasures, parse_criterion
 from console.experiments.run_state import EffectWatch
 from console.model.cluster import Cluster
 from console.model.observation import Observation
-from console.model.text import clean_structure
 from console.reports.run_report import build_connections_section, build_stores_section
+from console.util.safe_output import clean_structure
 from tests.detect.builders import REFUSED_ANSWER, Stream
 
 INJECTED_AT, REVERTED_AT = 10, 40

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from console.cli.experiment_files import load_experiment
 from console.cli.main import run
@@ -14,6 +13,7 @@ from console.experiments import library
 from console.experiments.parser import parse_document
 from console.experiments.validation import add_lab, check_experiment
 from console.model.scratch import ScratchSpec
+from console.util.structs import replace
 
 FINDINGS = [path.stem for path in library.list_finding_files() if not path.stem.endswith("-control")]
 MANUAL = Path(__file__).parents[2] / "docs" / "findings.md"

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from console.experiments import library
 from console.experiments.chaoslib_journal import build_journal
@@ -20,6 +19,7 @@ from console.model.experiment import Experiment, Status
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal, Revert
 from console.platforms.docker.faults.overload import Overload
 from console.reports.run_report import build_report
+from console.util.structs import replace
 
 from .test_protocol import FakeWorld, run_experiment
 

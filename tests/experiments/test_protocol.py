@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
@@ -24,10 +23,11 @@ from console.model.experiment import Experiment, HypothesisState, Run, Runtime, 
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.observation import Reach
-from console.model.text import redact_secrets
 from console.model.vocabulary import Symptom
 from console.reports.run_plot import draw_plot
 from console.reports.run_report import build_report
+from console.util.secrets import redact_secrets
+from console.util.structs import replace
 
 EXPERIMENT_TEXT = library.find_experiment("domain-n-1").read_text()  # type: ignore[union-attr]
 HEALTHY_PROBE = Probe(reach=Reach.OK)
@@ -85,7 +85,7 @@ class FakeWorld:
             probes=probes,
             regions=Regions(total=12),
             workload=Workload(intervals=steps),
-            sources={"docker": SourceHealth("docker", True, self.t, self.t, self.t)},
+            sources={"docker": SourceHealth("docker", ok=True, since=self.t, at=self.t, last_ok=self.t)},
         )
 
     def list_incidents(self) -> Sequence[Incident]:
@@ -386,7 +386,7 @@ async def test_missing_measure_fails_the_run_without_rejecting_it() -> None:
             seen = super().cluster()
             if self.injected is None or self.reverted_at is not None:
                 return seen
-            old = SourceHealth("docker", True, self.injected, self.injected, self.injected)
+            old = SourceHealth("docker", ok=True, since=self.injected, at=self.injected, last_ok=self.injected)
             return replace(seen, sources={"docker": old})
 
     run = await run_experiment(Blind())

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 import pytest
-from msgspec.structs import replace
 
 from console.experiments.criteria import measure_baseline
 from console.model.cluster import Cluster, Probe
 from console.model.experiment import Status
 from console.model.observation import Reach
+from console.util.structs import replace
 
 from .test_protocol import FakeWorld, run_experiment
 

@@ -124,7 +124,7 @@ async def main(database: str, url: str, project: str, kind: str, target: str, st
 
     actor = Actor(lab, db, Policy("doomed", owner, limit=3), clock=time.monotonic, before_first=start_watchdog)
     now = time.monotonic()
-    cluster = Cluster(t=now, sources={"docker": SourceHealth("docker", True, now, now, now)})
+    cluster = Cluster(t=now, sources={"docker": SourceHealth("docker", ok=True, since=now, at=now, last_ok=now)})
     done = await actor.inject(
         InjectionRequest(kind, target, json.loads(params), 120, allow_quorum_loss=True), lambda: (cluster, now)
     )

@@ -42,7 +42,7 @@ def read_monitored_cluster() -> tuple[Cluster, float]:
 def build_monitored_cluster() -> Cluster:
     """Return a cluster with fresh monitoring, which is all that the guard needs in these tests."""
     now = time.monotonic()
-    return Cluster(t=now, sources={"docker": SourceHealth("docker", True, now, now, now)})
+    return Cluster(t=now, sources={"docker": SourceHealth("docker", ok=True, since=now, at=now, last_ok=now)})
 
 
 @dataclass

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from msgspec.structs import replace
-
 from console.faults.lab import Lab
 from console.faults.platform import Platform
 from console.faults.process import build_process_kinds
@@ -14,6 +12,7 @@ from console.model.platform import Action, Traits
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import ALLOW_LABEL, InstanceFacts
 from console.settings import Settings
+from console.util.structs import replace
 
 TRAITS = Traits(title="paper", commands={Action.START: "pencil write {container}"})
 

@@ -108,7 +108,7 @@ async def test_quorum_loss_needs_permission_and_a_wide_limit(bed: Bed, hands: Ha
         assert isinstance(refused, Refusal)
         assert refused.code == code
     pictures = {s: await bed.snapshot_service(s) for s in ("pd0", "pd1", "pd2")}
-    done = await ask(wide, "majority", True)
+    done = await ask(wide, "majority", allow=True)
     assert not isinstance(done, Refusal), done
     states = [(await bed.inspect(s))["State"]["Status"] for s in ("pd0", "pd1", "pd2")]
     assert sorted(states) == ["paused", "paused", "running"]

@@ -176,10 +176,10 @@ async def test_the_kill_switch_is_obeyed_by_the_other_console(bed: Bed, sessions
     async def wait_for_arming(engaged: bool) -> Any:
         await bed.wait_until(lambda: _is_same(bool(second.view().disarmed), engaged), "the lever on the other console")
 
-    await wait_for_arming(True)
+    await wait_for_arming(engaged=True)
     assert "too loud" in second.view().disarmed
     assert await first.operations.arm("quiet now") is None
-    await wait_for_arming(False)
+    await wait_for_arming(engaged=False)
     await inject_or_fail(first, "pause", "tikv0")
 
 

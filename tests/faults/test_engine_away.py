@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from msgspec.structs import replace
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
@@ -20,6 +19,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.platforms.docker.engine import Engine, find_endpoint
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from console.util.structs import replace
 
 from .bed import Bed
 from .doorway import Doorway

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults.expected_effect import TargetUse, predict_effect
 from console.faults.guard import describe_wrong_parameter
 from console.model.fault_catalogue import FAULTS
+from console.util.structs import replace
 
 GIB = 1 << 30
 IDLE = TargetUse("tikv1", 8.0, 1.5, 8, 100.0, 300.0, 900.0, 99 * GIB, 100 * GIB)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.faults.guard import REFUSAL_CODES, GuardInput, describe_quorum_effect, find_refusal
 from console.faults.replica_shortage import ReplicaShortage
@@ -15,6 +14,7 @@ from console.model.observation import Reach
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
 from console.tikv.names import guess_role
 from console.tikv.placement_rules import Placement, VoterLayout, VoterRule
+from console.util.structs import replace
 
 from .fixtures import KINDS
 
@@ -53,9 +53,9 @@ def build_situation(kind: str = "kill", targets: tuple[str, ...] = ("tikv1",), *
         targets=tuple(b for b in boxes if b.service in targets),
         selector=",".join(targets),
         instances=boxes,
-        cluster=Cluster(sources={"docker": SourceHealth("docker", True, 0, 100, 100)}),
+        cluster=Cluster(sources={"docker": SourceHealth("docker", ok=True, since=0, at=100, last_ok=100)}),
         live=(),
-        availability=Availability(True),
+        availability=Availability(ok=True),
         now=100.0,
     )
     return replace(base, **more)
@@ -92,7 +92,7 @@ REFUSED_SITUATIONS = {
     ),
     "NOT_ALLOWED": change_container(build_situation(), "tikv1", labels={}),
     "WRONG_TARGET": build_situation("client-paused", ("tikv1",)),
-    "UNAVAILABLE": build_situation(availability=Availability(False, "no netem in this kernel")),
+    "UNAVAILABLE": build_situation(availability=Availability(ok=False, reason="no netem in this kernel")),
     "BAD_PARAMETER": build_situation("stop", params={"grace": 1e9}),
     "BAD_DURATION": build_situation(duration_s=601),
     "STUCK": build_situation(live=(build_live_injection("pd0", InjectionState.PARTIAL),)),
@@ -101,7 +101,7 @@ REFUSED_SITUATIONS = {
     "SHARED_NETWORK": change_container(build_situation("latency"), "tikv1", network_mode="host"),
     "BLAST_RADIUS": build_situation(live=(build_live_injection("pd0"),)),
     "STALE_MONITORING": build_situation(
-        cluster=Cluster(sources={"docker": SourceHealth("docker", False, 0, 99, 1, "gone")})
+        cluster=Cluster(sources={"docker": SourceHealth("docker", ok=False, since=0, at=99, last_ok=1, error="gone")})
     ),
     "QUORUM": build_situation("kill", ("tikv0", "tikv1"), limit=5),
 }
@@ -146,7 +146,7 @@ def test_guard_rules_apply_in_a_fixed_order() -> None:
     everything = change_container(
         build_situation(
             read_only="x", disarmed="y", duration_s=9999, live=(build_live_injection("tikv1", InjectionState.FAILED),),
-            availability=Availability(False, "z"),
+            availability=Availability(ok=False, reason="z"),
         ),
         "tikv1",
         labels={},

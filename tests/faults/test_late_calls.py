@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from msgspec.structs import replace
 
 from console.faults import revert_procedure, revert_scheduler
 from console.faults.actor import Actor
@@ -20,6 +19,7 @@ from console.platforms.docker.engine import Engine, EngineError, find_endpoint
 from console.platforms.docker.faults import helper, orphans
 from console.platforms.docker.lab import DockerLab
 from console.storage import Database
+from console.util.structs import replace
 
 from . import crashing
 from .bed import Bed

@@ -6,7 +6,6 @@ import sqlite3
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults import revert_procedure
 from console.faults.kind import Check
@@ -22,6 +21,7 @@ from console.storage import Database
 from console.storage.journal import Journal
 from console.storage.labs import remember_lab
 from console.storage.leases import read_boot_clock
+from console.util.structs import replace
 
 from .bed import SERVICES, Bed
 from .fixtures import KINDS, Hand
@@ -121,7 +121,7 @@ async def test_down_leaves_nothing_partial(
     await journal.begin(done)
 
     async def fail_verification(*_: Any) -> list[Check]:
-        return [Check(False, "it died again")]
+        return [Check(ok=False, message="it died again")]
 
     async def remove_containers(*_: str) -> Any:
         await bed.run_docker("rm", "-f", *map(bed.name, SERVICES))
@@ -130,7 +130,7 @@ async def test_down_leaves_nothing_partial(
     monkeypatch.setenv("DOCKER_HOST", bed.docker_host)
     monkeypatch.setattr(type(KINDS["pause"]), "verify", fail_verification)
     monkeypatch.setattr("console.platforms.docker.commands.run_compose", remove_containers)
-    assert await lab_commands._remove_lab(bed.project, False) == 0
+    assert await lab_commands._remove_lab(bed.project, volumes=False) == 0
     assert [i.state for i in await journal.list_recent()] == [InjectionState.GONE]
     await db.close()
 
@@ -157,7 +157,7 @@ async def test_injection_is_not_reverted_while_a_call_may_land(
     late = replace(done, state=InjectionState.APPLYING, lands_boot=read_boot_clock() + 60)
 
     async def fail_verification(*_: Any) -> list[Check]:
-        return [Check(False, "it died again")]
+        return [Check(ok=False, message="it died again")]
 
     with monkeypatch.context() as patch:
         patch.setattr(type(KINDS["pause"]), "verify", fail_verification)

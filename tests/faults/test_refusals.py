@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults import injection_planner
 from console.faults.pd_queries import PdQueries
@@ -21,6 +20,7 @@ from console.model.fault import InjectionRequest, Outcome, Refusal
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL
 from console.storage import audit
 from console.tikv.placement_rules import Placement
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed
@@ -117,7 +117,7 @@ async def test_injection_waits_for_fresh_monitoring(hand: Hand) -> None:
 async def test_stale_monitoring_refuses_injection(bed: Bed, hand: Hand) -> None:
     """Without fresh monitoring nothing is injected."""
     now = time.monotonic()
-    old = SourceHealth("docker", True, now - 60, now - 60, now - 60)
+    old = SourceHealth("docker", ok=True, since=now - 60, at=now - 60, last_ok=now - 60)
     for cluster in (Cluster(), replace(build_monitored_cluster(), sources={"docker": old})):
         refused = await hand.actor.inject(InjectionRequest("kill", "tikv1", NO_PARAMS), partial(tuple, (cluster, now)))
         assert isinstance(refused, Refusal)

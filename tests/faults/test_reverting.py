@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults.revert_procedure import RevertPace
 from console.model.fault import InjectionState, Outcome, Refusal
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from .bed import Bed

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults.kind import InjectionSpec
 from console.faults.scratch import record as records
@@ -13,6 +12,7 @@ from console.model.platform import PlatformError
 from console.model.scratch import ScratchSpec
 from console.platforms.docker import lab as docker_lab
 from console.platforms.docker.lab import DockerLab
+from console.util.structs import replace
 
 from .bed import Bed
 from .fixtures import Hand

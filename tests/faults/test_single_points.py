@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults.single_points import ClusterRedundancy, find_single_points
 from console.platforms.docker.lab import DockerLab
 from console.tikv.pd_responses import reduce_labels
+from console.util.structs import replace
 
 from .bed import MEMBERS, STORES, SimBed
 

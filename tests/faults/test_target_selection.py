@@ -7,12 +7,12 @@ import random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.faults.target_selection import SelectorError, parse_region, select_sides, select_targets
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.component import Role
 from console.observe.instance_facts import InstanceFacts
+from console.util.structs import replace
 
 from .test_guard import SERVICE_NAMES, build_container
 

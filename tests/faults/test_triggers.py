@@ -8,7 +8,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.detect.crashes import OrderedEnd, list_crashes, list_ordered_ends
@@ -28,6 +27,7 @@ from console.sim.physics.pd.stores import StoreMeta, StoreState
 from console.sim.physics.store.snapshots import LIMIT_SETTING
 from console.sim.physics.world import World
 from console.tikv.crash_log import find_crash_log
+from console.util.structs import replace
 from tests.experiments.test_running import load_experiment
 
 from .bed import SimBed

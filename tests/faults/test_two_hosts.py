@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from msgspec.structs import replace
 
 from console.faults.kind import InjectionSpec
 from console.model.cluster import Cluster
@@ -22,6 +21,7 @@ from console.session.factory import open_session
 from console.session.live import Session
 from console.session.options import Options
 from console.sim.server import SimServer
+from console.util.structs import replace
 
 from .doorway import Doorway
 from .journal_file import kill_watchdog, map_states

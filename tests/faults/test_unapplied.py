@@ -6,7 +6,6 @@ import asyncio
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.boundary.revert_priority import is_reverting
 from console.faults import revert_procedure
@@ -15,6 +14,7 @@ from console.model.fault import InjectionEvent, InjectionState, Outcome, Refusal
 from console.platforms.docker.engine import EngineError
 from console.platforms.docker.lab import DockerLab
 from console.storage.journal import Journal
+from console.util.structs import replace
 
 from .bed import SERVICES, Bed
 from .fixtures import KINDS, Hand

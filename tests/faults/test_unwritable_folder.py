@@ -33,7 +33,7 @@ async def test_faults_are_reverted_with_an_unwritable_folder(
     done = await hand.inject_or_fail("pause", "tikv1")
     await db.close()
     getattr(small_disk, error)()
-    assert [i.id for i in await list_injections(False)] == [done.id]
+    assert [i.id for i in await list_injections(everything=False)] == [done.id]
     reverted = await revert_labs(None)
     assert [r.outcome for r in reverted.results] == [Outcome.COMPLETE]
     assert any("the journal cannot be written" in why for why in reverted.write_errors)

@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosisPipeline
-from console.model.cluster_level import evaluate_level
+from console.model.health.cluster_level import evaluate_level
 from console.model.measures import ALL_MEASURES
 from console.model.observation import LAB, Observation
-from console.model.text import clean_structure
 from console.observe.record import read_record
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
+from console.util.safe_output import clean_structure
 from tests.conftest import RECORDS
 
 from .hostile import HOSTILE_STRUCTURES, HOSTILE_VALUES, get_part, list_paths, list_similar, replace_part

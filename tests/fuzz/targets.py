@@ -37,7 +37,6 @@ from console.extras.watch.chat.discord import Discord
 from console.extras.watch.github import webhook as github
 from console.model.consistency import Model
 from console.model.scratch import ScratchSpecError, convert_config
-from console.model.text import clean_line, strip_unprintable
 from console.observe.pd import (
     LOCAL_POLLS,
     SLOW_POLLS,
@@ -65,6 +64,7 @@ from console.tikv import region_responses
 from console.tikv.crash_log import find_closing_words, find_logged_end
 from console.tikv.pd_client import decode_answer
 from console.tikv.pd_responses import ResponseError
+from console.util.safe_output import clean_line, strip_unprintable
 from tests.conftest import RECORDS
 from tests.consistency.histories import format_lines, generate_case
 from tests.diagnose.test_model_boundary import KILL_BUNDLE, build_answer

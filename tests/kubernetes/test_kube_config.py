@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from console.model.own_process import build_own_environment
 from console.model.platform import PlatformError
 from console.platforms.kubernetes.api import config as kube_config
 from console.platforms.kubernetes.api.config import UserEntry, load_access
 from console.platforms.kubernetes.api.credentials import FILE_CACHE_S
 from console.platforms.kubernetes.api.login import KubeLogin
 from console.platforms.kubernetes.api.proxy import choose_proxy
+from console.util.own_process import build_own_environment
 
 LAB = """
 current-context: lab

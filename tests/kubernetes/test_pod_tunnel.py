@@ -15,8 +15,8 @@ import pytest_asyncio
 from console.cli.doctor import _check_platform
 from console.faults.kind import InjectionSpec
 from console.model.component import Role
-from console.model.component_health import evaluate_components
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.health.component_health import evaluate_components
 from console.model.observation import HttpResponse, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import tunnel_pool

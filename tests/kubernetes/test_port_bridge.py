@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 import pytest_asyncio
 
-from console.model.cluster_level import Level
+from console.model.health.cluster_level import Level
 from console.model.observation import KUBE, HttpResponse, Reach
 from console.observe import probe
 from console.platforms.kubernetes.api import port_bridge

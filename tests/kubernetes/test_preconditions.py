@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from msgspec.structs import replace
 
 from console.consistency.config import build_config
 from console.consistency.key_space import KeySpace
@@ -28,6 +27,7 @@ from console.settings import Settings
 from console.sim.server import SimServer
 from console.sim.wire.kubernetes.server import KubeServer
 from console.storage import Database
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from .conftest import ADDRESS

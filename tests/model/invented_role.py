@@ -10,10 +10,10 @@ import pytest
 from aiohttp import web
 
 from console.cli.status import to_data
-from console.model.cluster_level import Level
 from console.model.component import Role
-from console.model.component_health import list_components
 from console.model.fault import InjectionRequest
+from console.model.health.cluster_level import Level
+from console.model.health.component_health import list_components
 from console.model.observation import Reach
 from console.model.view import View
 from console.platforms.kubernetes.pods import COMPONENT_LABEL, list_ports, parse_pod

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.model.abort_conditions import (
     AbortCondition,
@@ -17,6 +16,7 @@ from console.model.abort_conditions import (
 )
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.observation import Reach
+from console.util.structs import replace
 
 
 def build_interval(t: float, ops: float, errors: int = 0, mean_us: float = 2000) -> Interval:
@@ -86,7 +86,10 @@ def test_metrics_are_measured_in_the_unit_of_the_condition() -> None:
         measure_expression("members < 9", whole),
         measure_expression("leaderless > 9", whole),
     ) == (1, 1, 3)
-    deaf = Cluster(t=50, sources={"docker": SourceHealth("docker", False, 20, 50, 20), "pd0": SourceHealth("pd0")})
+    deaf = Cluster(
+        t=50,
+        sources={"docker": SourceHealth("docker", ok=False, since=20, at=50, last_ok=20), "pd0": SourceHealth("pd0")},
+    )
     assert measure_expression("stale > 1 s", deaf) == 30
 
 
@@ -120,7 +123,7 @@ def test_condition_must_hold_continuously() -> None:
 @pytest.mark.thorough
 @given(st.lists(st.floats(0, 200), min_size=1, max_size=30), st.integers(0, 5))
 def test_condition_trips_exactly_when_the_last_seconds_were_all_bad(values: list[float], hold: int) -> None:
-    seen = AbortWatch((AbortCondition("throughput", True, 100, "/s", hold),))
+    seen = AbortWatch((AbortCondition("throughput", below=True, value=100, unit="/s", hold_s=hold),))
     for t, ops in enumerate(values):
         seen, tripped = seen.check_cluster(build_working_cluster(t, ops))
         row = values[max(0, t - hold) : t + 1]

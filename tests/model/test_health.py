@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster, Instance, Member, Observer, PdStore, Probe, SourceHealth, Store
-from console.model.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
 from console.model.component import Role
-from console.model.component_health import (
+from console.model.health.cluster_level import Level, count_well, evaluate_level, find_lost_majority, is_unobservable
+from console.model.health.component_health import (
     Condition,
     evaluate_member,
     evaluate_store,
@@ -18,6 +17,7 @@ from console.model.component_health import (
     list_silent,
 )
 from console.model.observation import Reach
+from console.util.structs import replace
 
 HEALTHY_PROBE = Probe(Reach.OK, at=9.0, last_ok=9.0)
 SILENT_ONCE = Probe(Reach.SILENT, at=9.0, misses=1)
@@ -172,9 +172,9 @@ def test_only_repeated_delays_make_the_console_blind() -> None:
 
 
 def test_cluster_is_unobservable_if_no_source_works() -> None:
-    sources = {n: SourceHealth(n, False) for n in ("docker", "probes")}
+    sources = {n: SourceHealth(n, ok=False) for n in ("docker", "probes")}
     assert is_unobservable(Cluster(t=10, sources=sources))
-    assert not is_unobservable(Cluster(t=10, sources={**sources, "probes": SourceHealth("probes", True)}))
+    assert not is_unobservable(Cluster(t=10, sources={**sources, "probes": SourceHealth("probes", ok=True)}))
 
 
 def test_failing_component_is_never_green_even_without_an_incident() -> None:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.cluster.fold import fold_all
 from console.model.cluster import Cluster, Instance, Member, PdStore, Regions, SourceHealth, Store
-from console.model.cluster_level import Level, evaluate_level, list_reasons
 from console.model.component import Role
-from console.model.health_problems import find_health_problems, list_notes
+from console.model.health.cluster_level import Level, evaluate_level, list_reasons
+from console.model.health.health_problems import find_health_problems, list_notes
 from console.model.observation import Observation
+from console.util.structs import replace
 
 WELL = PdStore(1, "tikv0:20160", "Up", 1, 4, 12, 1, capacity="100GiB", available="50GiB")
 FULL = "TiKV refuses writes below its reserve, by default 5 GiB"

@@ -6,8 +6,8 @@ import tomllib
 import pytest
 
 from console.model.lab_sizing import IDLE_STORE_BYTES, MemoryBudget
-from console.model.quantity import parse_size
 from console.model.scratch import ScratchSpec
+from console.util.quantity import parse_size
 
 
 def read_config(server, *settings, host_bytes=0):

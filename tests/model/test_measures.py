@@ -107,9 +107,9 @@ def test_deviation_from_steady_state_is_described(name: str, samples: list[Sampl
 
 
 def test_bound_text_matches_its_check() -> None:
-    assert str(Bound(True, 200)) == "<= 200"
-    assert Bound(True, 200).is_kept_by(200)
-    assert not Bound(False, 100).is_kept_by(99.9)
+    assert str(Bound(at_most=True, value=200)) == "<= 200"
+    assert Bound(at_most=True, value=200).is_kept_by(200)
+    assert not Bound(at_most=False, value=100).is_kept_by(99.9)
 
 
 def test_every_sampled_measure_is_a_field_of_a_sample() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from console.model.cluster import Cluster, Instance, PdStore, Store
 from console.model.component import Role
-from console.model.component_health import evaluate_store
+from console.model.health.component_health import evaluate_store
 from console.model.store_return import StoreSigns, find_missing_sign
 
 

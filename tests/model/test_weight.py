@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.model.cluster import Cluster, PdStore, Store
 from console.model.measures import describe_load
+from console.util.structs import replace
 
 
 def build_store(number: int, leaders: int | None) -> Store:

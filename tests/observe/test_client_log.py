@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.observation import Observation
 from console.model.platform import PlatformError
@@ -14,6 +13,7 @@ from console.observe import ycsb
 from console.observe.buffer import MAX_WAITING, ObservationBuffer
 from console.observe.clock import Clock
 from console.observe.ycsb import YcsbSource
+from console.util.structs import replace
 
 from ..faults.test_guard import build_container
 

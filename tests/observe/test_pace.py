@@ -86,15 +86,15 @@ def test_answers_that_are_always_slow_are_baseline_on_a_busy_machine() -> None:
 
 def test_calm_cluster_is_polled_half_as_often_while_the_operator_is_idle() -> None:
     pace = Pace(lambda: 3)
-    pace.set_operator_idle(True)
+    pace.set_operator_idle(idle=True)
     assert pace.poll_rate is PollRate.FULL, "it is not calm yet"
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
     assert pace.poll_rate is PollRate.IDLE
     assert pace.get_period(PORT) == PERIODS[PORT].idle == 2.0
-    pace.set_operator_idle(False)
+    pace.set_operator_idle(idle=False)
     assert pace.poll_rate is PollRate.CALM
-    pace.set_operator_idle(True)
+    pace.set_operator_idle(idle=True)
     pace.note_response("tikv1", SILENT_ANSWER)
     assert pace.poll_rate is PollRate.FULL
 
@@ -113,7 +113,7 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     pace, clock, requested = Pace(lambda: 3), Clock(), asyncio.Event()
     for n in range(3 * LEARNING_ANSWERS):
         pace.note_response(f"tikv{n % 3}", HEALTHY_ANSWER)
-    pace.set_operator_idle(True)
+    pace.set_operator_idle(idle=True)
 
     async def note_poll() -> None:
         requested.set()
@@ -124,7 +124,7 @@ async def test_operator_input_wakes_idle_pollers() -> None:
     await requested.wait()
     requested.clear()
     await asyncio.sleep(0)
-    pace.set_operator_idle(False)
+    pace.set_operator_idle(idle=False)
     async with asyncio.timeout(30):
         await requested.wait()
     beat.cancel()

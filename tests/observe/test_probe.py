@@ -100,7 +100,7 @@ async def test_a_lost_syn_is_unreachable() -> None:
     fillers = []
     for _ in range(4):
         s = socket.socket()
-        s.setblocking(False)
+        s.setblocking(False)  # noqa: FBT003 - positional-only
         with contextlib.suppress(BlockingIOError):
             s.connect(full.getsockname())
         fillers.append(s)

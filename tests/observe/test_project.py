@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any, cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.component import Role
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.docker.engine import Engine, EngineEndpoint, parse_container
 from console.platforms.docker.engine.facts import NUMBER_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from console.platforms.docker.engine.project import NO_MAP, ComponentMap, list_project_containers, name_components
+from console.util.structs import replace
 
 LOCAL_ENGINE = EngineEndpoint("unix:///x.sock", "test")
 

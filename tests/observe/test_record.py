@@ -16,9 +16,9 @@ from hypothesis import strategies as st
 from console.boundary import caps
 from console.boundary.caps import Cap
 from console.model.observation import LAB, Observation
-from console.model.text import clean_structure
 from console.observe.record import RecordError, RecordWriter, read_record
 from console.settings import MAX_RECORD_MB
+from console.util.safe_output import clean_structure
 from tests.conftest import RECORDS
 
 

@@ -12,8 +12,8 @@ from console.cluster.fold import fold, fold_all
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.model.cluster import REGION_LIST_KIND, Cluster, RegionChange
 from console.model.fault import InjectionRequest
+from console.model.health.region_health import RegionState, evaluate_regions
 from console.model.observation import Observation
-from console.model.region_health import RegionState, evaluate_regions
 from console.observe.clock import Clock
 from console.observe.regions import RegionSource
 from console.tikv.pd_client import PdResponse
@@ -48,8 +48,8 @@ def test_only_a_flow_that_stands_out_is_hot(flows: tuple[int, ...], hot: list[in
 @pytest.mark.parametrize(
     ("second", "change"),
     [
-        (build_list(2, leader=2), RegionChange(2, True, 1, 2)),
-        (build_list(2, learners=[4]), RegionChange(2, False, None, 4)),
+        (build_list(2, leader=2), RegionChange(2, of_leader=True, left=1, reached=2)),
+        (build_list(2, learners=[4]), RegionChange(2, of_leader=False, left=None, reached=4)),
         (build_list(2), None),
         (build_list(60, leader=2), None),
     ],
@@ -118,7 +118,7 @@ def test_elections_are_seen_and_pd_is_left_alone_afterwards() -> None:
             last = session.view().cluster.region_list.at
             await asyncio.sleep(5)
             assert session.view().cluster.region_list.at == last
-            session.watch_regions(True)
+            session.watch_regions(is_watching=True)
             await asyncio.sleep(2)
             assert session.view().cluster.region_list.at > last
 

@@ -64,7 +64,7 @@ async def revert(session: Session) -> None:
 def test_load_keeps_its_rate_and_mix_and_leaves_no_key(play: Play, workload: str, share: float) -> None:
     async def scene(session: Session) -> None:
         world = get_world_lab(session).world
-        message = await session.operations.set_load(True, LoadRequest(workload, RATE, is_raw=True))
+        message = await session.operations.set_load(on=True, request=LoadRequest(workload, RATE, is_raw=True))
         assert message.startswith(f"load on: YCSB {workload.upper()}")
         assert len(world.raw.committed) == RECORDS
         writes = []
@@ -168,7 +168,7 @@ def test_load_writes_nothing_without_consent(play: Play, obstacle: str, reason: 
             world.pd.registered[b"/tidb/ddl"] = b"{}"
         if obstacle == "label":
             del world.find_container("tikv2").labels["chaos-console.allow"]
-        assert reason in await session.operations.set_load(True, LoadRequest(is_raw=bool(obstacle)))
+        assert reason in await session.operations.set_load(on=True, request=LoadRequest(is_raw=bool(obstacle)))
         assert (world.raw.committed, session.own_load.state) == ({}, None)
 
     play(scene)
@@ -215,7 +215,7 @@ def test_an_experiment_on_an_idle_cluster_gets_the_load_or_the_remedy(play: Play
 def test_a_project_with_a_generator_keeps_it() -> None:
     async def scene() -> None:
         async with open_virtual_session(1) as session:
-            assert "has its own load generator, ycsb" in await session.operations.set_load(True, RAW_LOAD)
+            assert "has its own load generator, ycsb" in await session.operations.set_load(on=True, request=RAW_LOAD)
             assert session.own_load.state is None
 
     run_in_virtual_time(scene())

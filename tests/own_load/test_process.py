@@ -62,7 +62,7 @@ async def test_another_console_sees_the_load_and_no_key_is_left_after_a_sigkill(
             await session.start()
             assert await session.wait_until(lambda: session.view().cluster.workload.last_summary is not None, TIMEOUT_S)
             assert count_keys(server) == RECORDS
-            assert "another console" in await session.operations.set_load(True, LoadRequest())
+            assert "another console" in await session.operations.set_load(on=True, request=LoadRequest())
             done = await session.operations.inject(InjectionRequest("overload", "load", {"threads": 2, "rate": 20}))
             assert not isinstance(done, Refusal), done
             load = ProcessIdentity(*list_journal(tmp_path)[0])
@@ -96,7 +96,7 @@ async def test_client_faults_are_available_while_the_own_load_runs(monkeypatch: 
         try:
             await session.start()
             assert "start that with `y`" in (await session.operations.inject(pause)).reason
-            assert "load on" in await session.operations.set_load(True, LoadRequest(rate=10, is_raw=True))
+            assert "load on" in await session.operations.set_load(on=True, request=LoadRequest(rate=10, is_raw=True))
             assert await session.wait_until(is_offered, TIMEOUT_S)
             done = await session.operations.inject(pause)
             assert not isinstance(done, Refusal), done

@@ -9,18 +9,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.component import Role
-from console.model.component_health import evaluate_components, evaluate_store
 from console.model.fault import InjectionRequest
-from console.model.health_problems import list_notes
+from console.model.health.component_health import evaluate_components, evaluate_store
+from console.model.health.health_problems import list_notes
 from console.model.platform import OpenError
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.processes import discovery, local, membership
 from console.platforms.processes.local_choice import find_local_lab
 from console.platforms.processes.ports import locate_instance
 from console.tikv.tls import NO_TLS
+from console.util.structs import replace
 
 from .conftest import DEADLINE_S, STORES, StandIns, is_listening, open_console, wait_until
 

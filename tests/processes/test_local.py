@@ -56,7 +56,7 @@ async def test_the_consent_is_for_one_cluster_id(servers: StandIns) -> None:
     servers.start()
     async with open_console(f"local://{servers.id}", is_allowed=False) as session:
         assert "`chaos-console allow --local" in await refuse(session, "pause", "tikv0")
-        session.resources.actor.lab.set_allowed(True, "a test")
+        session.resources.actor.lab.set_allowed(is_allowed=True, actor="a test")
         servers.end()
         servers.renew_id()
         servers.start()

@@ -80,7 +80,7 @@ class SharedHost(StandIns):
         try:
             await lab.list_instances()
             if not lab.is_allowed:
-                lab.set_allowed(True, "a test")
+                lab.set_allowed(is_allowed=True, actor="a test")
             yield lab
         finally:
             await lab.disconnect()

@@ -20,7 +20,7 @@ from console.faults.kind import InjectionSpec
 from console.faults.platform import load_platform
 from console.model.cluster import Cluster
 from console.model.component import Role
-from console.model.component_health import evaluate_store, list_components
+from console.model.health.component_health import evaluate_store, list_components
 from console.model.platform import PlatformError
 from console.model.vocabulary import Symptom
 from console.platforms.processes import membership, platform, tiup, units

@@ -7,11 +7,10 @@ import socket
 import tarfile
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.experiments.parser import parse_document
 from console.experiments.validation import check_experiment
 from console.reports.finding_archive import ARCHIVE_NAME, Evidence, Pseudonyms, write_archive
+from console.util.structs import replace
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 LOG = f"""[INFO] [server.rs:1] ["listening"] [addr=10.1.2.3:20160] [pd=db-7.example.org:2379] [version=8.5.7]

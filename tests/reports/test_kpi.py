@@ -7,7 +7,6 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import Ticket, TicketEntry, TicketState, format_end
@@ -20,6 +19,7 @@ from console.storage.drill_attempts import Attempt
 from console.storage.fault_times import FaultTime
 from console.storage.runs import StoredRun
 from console.storage.watch_log import WatchedTime
+from console.util.structs import replace
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S

@@ -7,7 +7,6 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.main import run as command
 from console.reports.kpi import UnplannedOutage
@@ -15,6 +14,7 @@ from console.reports.period_report import build_period_report
 from console.storage import tickets
 from console.storage.database import open_database
 from console.storage.runs import StoredRun
+from console.util.structs import replace
 
 
 def build_run(n: int, status: str, rollback: str = "COMPLETE", why: str = "so it was") -> StoredRun:

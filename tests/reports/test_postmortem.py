@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.model.diagnosis import Diagnosis, Hypothesis
 from console.model.incident import Finding, Vantage
 from console.model.ticket import Ticket, TicketEntry, TicketState
 from console.model.vocabulary import Symptom
 from console.reports.incident_report import ClientImpact, IncidentReport
 from console.reports.postmortem import PostmortemCase, build_postmortem
+from console.util.structs import replace
 
 INCIDENT_START = 1_800_000_000.0
 TICKET = Ticket(

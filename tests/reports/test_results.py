@@ -10,7 +10,6 @@ from typing import Any
 from xml.etree.ElementTree import Element, fromstring
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.common import CommandError
 from console.cli.main import run as run_command
@@ -24,6 +23,7 @@ from console.reports.results import Results, build_junit
 from console.settings import get_state_dir
 from console.storage import runs
 from console.storage.database import open_database
+from console.util.structs import replace
 from tests.experiments.runs.test_campaign import (
     CampaignSession,
     begin_campaign,
@@ -103,7 +103,7 @@ def test_markup_is_escaped_in_junit(tmp_path: Path) -> None:
         why=text,
         marks=(RunMark(1, "injected", text),),
         advice=(text, "password=hunter2secret"),
-        verdicts=(CriterionVerdict("logged_secrets = 0", "0", True),),
+        verdicts=(CriterionVerdict("logged_secrets = 0", "0", passed=True),),
     )
     root, page = report_run(run, tmp_path)
     assert root[0].get("name") == MARKUP

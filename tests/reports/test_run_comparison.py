@@ -8,7 +8,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
@@ -19,6 +18,7 @@ from console.reports.run_comparison import is_beyond_noise, to_markdown
 from console.session.run_reports import Reports
 from console.storage import Database, campaigns, runs, started_runs
 from console.storage.campaigns import StoredCampaign
+from console.util.structs import replace
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 

@@ -1,13 +1,12 @@
 """Test the parts of the weekly letter that look beyond its week."""
 
-from msgspec.structs import replace
-
 from console.model.ticket import TicketState
 from console.reports.period_figures import PeriodFigures
 from console.reports.weekly_email import WEEK_S, WeekContext, build_text
 from console.storage.runs import StoredRun
 from console.storage.trials import TrialResult
 from console.storage.watch_log import WatchedTime
+from console.util.structs import replace
 from tests.ui.fakes import build_ticket
 
 

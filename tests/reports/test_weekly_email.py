@@ -6,14 +6,13 @@ import email
 import xml.etree.ElementTree as ET
 from email.policy import default
 
-from msgspec.structs import replace
-
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.ticket import TicketEntry
 from console.reports.markup import format_plain_text
 from console.reports.period_figures import PeriodFigures, format_kpi_table
 from console.reports.period_report import draw_plot
 from console.reports.weekly_email import build_letter, build_subject, build_text
+from console.util.structs import replace
 from tests.ui.fakes import build_ticket
 
 DAY_S = 86400.0

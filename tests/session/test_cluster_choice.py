@@ -9,7 +9,6 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from msgspec.structs import replace
 
 from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.model.component import Role
@@ -19,6 +18,7 @@ from console.platforms.docker.engine.project import ComposeProject
 from console.platforms.docker.lab import DockerLab
 from console.session.factory import open_session
 from console.session.options import Options
+from console.util.structs import replace
 
 
 def build_container(name: str, role: Role, **more: Any) -> InstanceFacts:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.cluster import Cluster, SourceHealth
@@ -16,6 +15,7 @@ from console.model.vocabulary import FaultWord, Symptom
 from console.session.detection_timer import DetectionTiming
 from console.session.game_master import hide_injection
 from console.session.timeline import MAX_EVENTS, Timeline
+from console.util.structs import replace
 
 
 def update(timing: DetectionTiming, *facts) -> None:
@@ -307,6 +307,6 @@ def test_no_recovery_is_reported_while_the_fault_lasts() -> None:
 )
 def test_the_timeline_says_a_failure_in_plain_words(failure: str, words: str) -> None:
     timeline = Timeline()
-    cluster = Cluster(sources={"pd": SourceHealth("pd", False, error=failure)})
+    cluster = Cluster(sources={"pd": SourceHealth("pd", ok=False, error=failure)})
     timeline.observe(Observation(1.0, CONSOLE, "source/pd", {}), cluster)
     assert timeline.events[-1].text == f"source pd is lost: {words}"

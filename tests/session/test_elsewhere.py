@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.faults.actor import Actor
 from console.faults.lab_control import Policy
@@ -30,6 +29,7 @@ from console.session.resources import SessionResources
 from console.session.sinks import RecordSink, Sinks
 from console.storage import Database
 from console.storage.journal import Journal
+from console.util.structs import replace
 
 LAB_ID = "engine/lab"
 NOW = 100.0  # session clock

@@ -9,7 +9,7 @@ import pytest
 from console.model.observation import Observation
 from console.observe.record import read_record
 from console.session.flight_recorder import Recording
-from tests.model.secret_shapes import PASSWORD_TEXTS
+from tests.util.secret_shapes import PASSWORD_TEXTS
 
 
 def test_two_sessions_of_one_second_have_two_records(tmp_path: Path) -> None:

@@ -203,8 +203,8 @@ async def test_simulations_of_dead_consoles_are_closed_first(world: TwoLabs) -> 
     done = await revert_labs(None)
     assert world.undone == ["first", "second"]
     assert not done.unreachable
-    assert [i.id for i in await list_injections(False)] == []
-    assert {i.id for i in await list_injections(True)} == {"first", "second", "sunk"}
+    assert [i.id for i in await list_injections(everything=False)] == []
+    assert {i.id for i in await list_injections(everything=True)} == {"first", "second", "sunk"}
 
 
 async def test_arming_needs_a_reason_and_names_what_it_armed(world: TwoLabs) -> None:
@@ -221,7 +221,7 @@ async def test_labs_of_one_name_are_distinguished(world: TwoLabs) -> None:
     for lab, url in (("e/lab", "unix:///a.sock"), ("f/lab", "unix:///b.sock"), (f"{EMBEDDED_PREFIX}1/lab", "unix:///c.sock"),
                      (f"{EMBEDDED_PREFIX}2/lab", "unix:///d.sock")):  # fmt: skip
         await remember_lab(world.db, lab, url, "lab")
-        await set_disarmed(world.db, lab, True, "kill switch", "somebody")
+        await set_disarmed(world.db, lab, disarmed=True, reason="kill switch", actor="somebody")
     armed = await arm_labs("looked at", None)
     assert armed == [
         "armed: lab at unix:///a.sock",
@@ -247,7 +247,7 @@ async def test_down_continues_after_a_failed_revert(
 
 
 @pytest.mark.parametrize(
-    "ask", [lambda: revert_labs(None), lambda: list_injections(False), lambda: arm_labs("because", None)]
+    "ask", [lambda: revert_labs(None), lambda: list_injections(everything=False), lambda: arm_labs("because", None)]
 )
 async def test_unopenable_database_is_an_error(ask: Callable[[], Any]) -> None:
     (get_state_dir() / DATABASE_FILE).mkdir(parents=True)

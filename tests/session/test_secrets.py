@@ -14,9 +14,9 @@ import pytest
 
 from console import log
 from console.cli.main import run as command
-from console.model.text import redact_known_secrets, redact_secrets, register_secret
 from console.session.factory import open_session
 from console.session.options import Options
+from console.util.secrets import redact_known_secrets, redact_secrets, register_secret
 
 PASSWORD = "Pl4nted/s3cret+word"
 ENCODED_PASSWORD = "Pl4nted%2Fs3cret%2Bword"  # the password as it is written in a URL

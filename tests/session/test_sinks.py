@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.experiment import Run, Status
@@ -34,6 +33,7 @@ from console.model.vocabulary import Symptom
 from console.observe.record import read_record
 from console.session.flight_recorder import Recording
 from console.session.sinks import IncidentChanges, LogSink, RecordSink, Sinks
+from console.util.structs import replace
 
 TARGET = Target("tikv1", "c", "n", "s")
 KILL_INJECTION = Injection("x1", "lab", "kill", (TARGET,), state=InjectionState.VERIFIED)

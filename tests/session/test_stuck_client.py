@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.cluster import ClientErrorBurst, Cluster, Interval, PdStore, Probe, Store, Workload
 from console.model.observation import Reach
 from console.model.vocabulary import ClientErrorKind
 from console.session.stuck_client import is_client_stuck, lacks_connection
+from console.util.structs import replace
 
 BEGAN, ENDED = 30.0, 60.0
 

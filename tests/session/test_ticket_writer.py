@@ -11,7 +11,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.diagnose.llm.bundle import build_bundle
 from console.diagnose.pipeline import DiagnosedIncident
@@ -30,6 +29,7 @@ from console.session.ticket_writer import MIN_HEALTHY_S, TicketWriter
 from console.session.tickets import Tickets
 from console.storage import Database
 from console.storage.leases import CONSOLE_LEASE, read_boot_clock, read_boot_id
+from console.util.structs import replace
 from tests.ui.parts import build_cluster as healthy
 
 KILL_INJECTION = Injection("x1", "lab", "kill", (Target("tikv1", "c", "n", "s"),))

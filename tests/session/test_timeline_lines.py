@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.cluster_status import build_cluster_status
+from console.model.health.cluster_status import build_cluster_status
 from tests.ui.playing import play
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import open_virtual_session, run_in_virtual_time
 from console.diagnose.pipeline import DiagnosedIncident
@@ -15,6 +14,7 @@ from console.model.fault import Injection, InjectionRequest, Outcome, Revert, Ta
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
 from console.session.verdict import score_diagnosis, score_injection
+from console.util.structs import replace
 from tests.faults.fixtures import KINDS
 
 

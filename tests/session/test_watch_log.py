@@ -6,14 +6,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
-from msgspec.structs import replace
-
 from console.model.cluster import Cluster, Interval, Workload
 from console.model.view import Mode
 from console.session.resources import SessionResources
 from console.session.watch_log import WatchLog
 from console.storage import Database
 from console.storage.watch_log import ClientMinute, list_answer_times, list_minutes, list_watched_times
+from console.util.structs import replace
 from tests.ui.parts import build_cluster
 
 

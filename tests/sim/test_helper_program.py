@@ -34,7 +34,7 @@ def start_helper(world: World, target: str, *words: str, name: str = "h") -> Sim
 def run_in_helper(world: World, container: SimContainer, *words: str) -> list[str]:
     """Run `chx words...` in a helper and return its output."""
     out: list[str] = []
-    one = world.execs.create(container, ("chx", *words), True, True, False)
+    one = world.execs.create(container, ("chx", *words), stdout=True, stderr=True, tty=False)
     finish_call(world, world.execs.start(one, lambda _s, text: out.append(text)))
     return "".join(out).splitlines()
 

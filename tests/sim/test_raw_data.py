@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.sim.evaluate.staged_faults import ACT_BY_NAME
 from console.sim.physics.store.raw_data import RawRequest, RawResponse, RegionError
 from console.sim.physics.world import World
+from console.util.structs import replace
 
 from .worlds import advance, simulate_world
 

@@ -104,15 +104,19 @@ def test_fallocate_in_the_container_fills_its_disk() -> None:
     world = simulate_world(5)
     node = world.stores[4]
     free = node.disk.available
-    one = world.execs.create(node.container, ("fallocate", "-l", "10G", "/data/fill"), True, True, False)
+    one = world.execs.create(
+        node.container, ("fallocate", "-l", "10G", "/data/fill"), stdout=True, stderr=True, tty=False
+    )
     assert finish_call(world, world.execs.start(one, lambda _s, _t: None)) < 1
     assert node.disk.available == free - (10 << 30)
-    two = world.execs.create(node.container, ("fallocate", "-l", "1T", "/data/more"), True, True, False)
+    two = world.execs.create(
+        node.container, ("fallocate", "-l", "1T", "/data/more"), stdout=True, stderr=True, tty=False
+    )
     said: list[str] = []
     op = world.execs.start(two, lambda _s, t: said.append(t))
     finish_call(world, op)
     assert op.value == 1
     assert "No space left" in said[0]
-    three = world.execs.create(node.container, ("rm", "-f", "/data/fill"), True, True, False)
+    three = world.execs.create(node.container, ("rm", "-f", "/data/fill"), stdout=True, stderr=True, tty=False)
     finish_call(world, world.execs.start(three, lambda _s, _t: None))
     assert node.disk.available == free

@@ -30,7 +30,7 @@ async def create_journal(folder: Path) -> bytearray:
     db = await Database.open_in(folder)
     journal = Journal(db, "lab/1")
     await remember_lab(db, "lab/1", "unix:///x.sock", "lab")
-    await set_disarmed(db, "lab/1", True, "it's \u00fcber", "ann")
+    await set_disarmed(db, "lab/1", disarmed=True, reason="it's \u00fcber", actor="ann")
     await audit.append(db, "ann", "note", {"why": "x"})
     for number in range(INJECTION_COUNT):
         made = build_injection(f"i{number:02}", params={"percent": 10.5, "n": 3}, began_wall=float(number))

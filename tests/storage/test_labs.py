@@ -53,9 +53,9 @@ async def test_labs_with_live_injections_are_listed(db: Database) -> None:
 
 async def test_disarmed_labs_are_listed(db: Database) -> None:
     assert await list_disarmed_labs(db) == []
-    await set_disarmed(db, SECOND_LAB.id, True, "kill switch", "tester")
+    await set_disarmed(db, SECOND_LAB.id, disarmed=True, reason="kill switch", actor="tester")
     assert await list_disarmed_labs(db) == [SECOND_LAB]
-    await set_disarmed(db, SECOND_LAB.id, False, "looked at", "tester")
+    await set_disarmed(db, SECOND_LAB.id, disarmed=False, reason="looked at", actor="tester")
     assert await list_disarmed_labs(db) == []
 
 

@@ -8,7 +8,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.diagnosis import Advice
 from console.model.listed_rows import FoundIn
@@ -21,6 +20,7 @@ from console.storage.advice import add_advice
 from console.storage.database import DATABASE_FILE
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.search import search_texts
+from console.util.structs import replace
 
 from .test_tickets import EXIT_SIGHTING
 

@@ -12,7 +12,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.fault import UNTIL_REVERTED, Injection, InjectionEvent, InjectionState, Target
 from console.storage import Database, StorageError, audit
@@ -35,6 +34,7 @@ from console.storage.leases import (
 )
 from console.storage.migrations import MIGRATION_STEPS
 from console.storage.watch_log import list_minutes
+from console.util.structs import replace
 from tests.faults.journal_file import list_steps
 
 
@@ -193,11 +193,11 @@ async def test_a_failed_transaction_leaves_nothing(db: Database) -> None:
 
 async def test_arming_state_is_persisted(db: Database) -> None:
     assert not (await read_arming(db, "lab/1")).disarmed
-    await set_disarmed(db, "lab/1", True, "kill switch", "ann")
+    await set_disarmed(db, "lab/1", disarmed=True, reason="kill switch", actor="ann")
     lever = await read_arming(db, "lab/1")
     assert (lever.disarmed, lever.reason, lever.who) == (True, "kill switch", "ann")
     assert not (await read_arming(db, "lab/2")).disarmed
-    await set_disarmed(db, "lab/1", False, "checked", "bob")
+    await set_disarmed(db, "lab/1", disarmed=False, reason="checked", actor="bob")
     assert not (await read_arming(db, "lab/1")).disarmed
 
 

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.ticket import TicketAct, TicketState
 from console.storage import Database, tickets
 from console.storage.tickets import IncidentSnapshot, TicketError
+from console.util.structs import replace
 
 EXIT_SIGHTING = IncidentSnapshot(
     "lab/1", "lab", "LIVE", "tikv1", "exited", "warning", 1000.0, 1001.0, ["it exited"], {"fault": "kill"}, "r1"

@@ -7,16 +7,15 @@ from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.model.consistency import CheckPreview, CheckRequest
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, Preview, Refusal, Revert, Target
 from console.model.listed_rows import AuditEntry, Comparison, Kpi, ReportEntry, SearchResult, ServiceStatus, TrialEntry
-from console.model.own_process import BEAT_S
 from console.model.session_api import Demo, Live, Transport, UnavailableError
 from console.model.ticket import Ticket, TicketAct, TicketEntry
 from console.model.view import ComponentDetails, ExperimentEntry, View
+from console.util.own_process import BEAT_S
+from console.util.structs import replace
 
 from . import fakes, happenings
 

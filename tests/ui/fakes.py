@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from msgspec.structs import replace
-
 from console.model.cluster import Cluster, PdRegion, RegionChange, RegionList
-from console.model.cluster_level import Level
 from console.model.consistency import Analysis, CheckPhase, CheckState, CheckTick, Operation, OperationOutcome, Verdict
 from console.model.diagnosis import Advice, DiagnosisStatus, SuggestedAction
 from console.model.fault import InjectionState
+from console.model.health.cluster_level import Level
 from console.model.listed_rows import (
     AuditEntry,
     Comparison,
@@ -40,6 +38,7 @@ from console.model.view import (
     UsageSeries,
     View,
 )
+from console.util.structs import replace
 
 from .happenings import (
     COMPLETE_REVERT,
@@ -137,9 +136,9 @@ def build_running_experiment() -> View:
         phase_ends=NOW + 22,
         gauges=(
             Gauge("throughput", "ops/s", 9812.4, 4043.0),
-            Gauge("latency", "ms", 3.11, 241.7, "<= 200", False),
-            Gauge("errors", "%", 0.0, 0.02, "<= 0.1", True),
-            Gauge("coverage", "%", 100.0, 100.0, ">= 100", True),
+            Gauge("latency", "ms", 3.11, 241.7, "<= 200", kept=False),
+            Gauge("errors", "%", 0.0, 0.02, "<= 0.1", kept=True),
+            Gauge("coverage", "%", 100.0, 100.0, ">= 100", kept=True),
             Gauge("stores up", "", 3.0, 2.0),
             Gauge("PD members", "", 3.0, None),
         ),
@@ -217,27 +216,27 @@ TRIALS = (
         1,
         "store-crash",
         "A store crashes",
-        True,
-        _DEFENDED,
-        "kill tikv1 (0.98) after 0.00 s",
-        WALL,
-        (_FAILED, _DEFENDED),
-        ("docker: exited 137",),
-        "Start it again.",
+        critical=True,
+        result=_DEFENDED,
+        evidence="kill tikv1 (0.98) after 0.00 s",
+        at_wall=WALL,
+        history=(_FAILED, _DEFENDED),
+        signature=("docker: exited 137",),
+        action="Start it again.",
     ),
     TrialEntry(
         2,
         "store-paused",
         "A store is frozen",
-        True,
-        _FAILED,
-        "said kill tikv0, it was pause tikv0",
-        WALL,
-        (_DEFENDED,),
-        ("probe: silent",),
-        "Resume it.",
+        critical=True,
+        result=_FAILED,
+        evidence="said kill tikv0, it was pause tikv0",
+        at_wall=WALL,
+        history=(_DEFENDED,),
+        signature=("probe: silent",),
+        action="Resume it.",
     ),
-    TrialEntry(3, "clock-skew", "A node's clock is wrong", False, action="Fix NTP; a restart helps nothing."),
+    TrialEntry(3, "clock-skew", "A node's clock is wrong", critical=False, action="Fix NTP; a restart helps nothing."),
 )
 ADVICE = Advice(
     "what is wrong?",
@@ -301,11 +300,11 @@ COMPARISON = Comparison(
     REPORT_ENTRIES[1],
     REPORT_ENTRIES[0],
     (
-        ComparisonRow("status", "REJECTED", "CONFIRMED", "differs", True),
-        ComparisonRow("time to detect", "1.40 s", "0.40 s", "-1.00 s", True),
-        ComparisonRow("time to recover", "6.10 s", "12.20 s", "+6.10 s", False),
+        ComparisonRow("status", "REJECTED", "CONFIRMED", "differs", better=True),
+        ComparisonRow("time to detect", "1.40 s", "0.40 s", "-1.00 s", better=True),
+        ComparisonRow("time to recover", "6.10 s", "12.20 s", "+6.10 s", better=False),
         ComparisonRow("deviated", "tikv1", "tikv1, tikv2", "differs"),
-        ComparisonRow("throughput fault, ops/s", "4,043", "8,912", "+4,869", True),
+        ComparisonRow("throughput fault, ops/s", "4,043", "8,912", "+4,869", better=True),
         ComparisonRow("stores up fault", "2", "2"),
     ),
     (tuple(9800.0 if n < 15 or n > 60 else 3000.0 for n in range(90)), (*(9700.0 for _ in range(20)), None, 0.0)),
@@ -440,7 +439,9 @@ def build_reverting() -> View:
         build_injection(InjectionState.REVERTING),
         build_injection(InjectionState.REVERTING, "latency", "tikv2", "inj-8"),
     )
-    return replace(build_detected(), seq=6, injections=two, revert=RevertProgress(2, 1, (COMPLETE_REVERT,), False, NOW))
+    return replace(
+        build_detected(), seq=6, injections=two, revert=RevertProgress(2, 1, (COMPLETE_REVERT,), finished=False, at=NOW)
+    )
 
 
 def build_disarmed() -> View:
@@ -480,8 +481,8 @@ def build_electing(stores: int = 3, total: int = 8) -> View:
     changes: list[dict[str, object]] = [
         {},
         {"leader": dead},
-        {"leader": b, "change": RegionChange(view.now - 2, True, dead, b)},
-        {"change": RegionChange(view.now - 20, True, dead, a)},
+        {"leader": b, "change": RegionChange(view.now - 2, of_leader=True, left=dead, reached=b)},
+        {"change": RegionChange(view.now - 20, of_leader=True, left=dead, reached=a)},
         {"voters": (a, b), "pending": (b,)},
         {"voters": (a,), "learners": (b,), "operator": "replace-down-replica {mv peer: store [2] to [3]}"},
         {"voters": (a, b), "is_hot": True},
@@ -604,7 +605,7 @@ STATES: Mapping[str, View] = {
     "electing": build_electing(),
     "many-regions": build_electing(total=4000),
     "replay": build_replay(),
-    "paused": build_replay(False),
+    "paused": build_replay(playing=False),
     "demo": build_demo(),
     "hostile": build_hostile(),
     "checking": build_checking(),

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.model.diagnosis import Diagnosis, DiagnosisRun, DiagnosisStatus, Hypothesis
 from console.model.fault import Injection, InjectionState, Outcome, Revert, Target
 from console.model.incident import Finding, Incident, Vantage
 from console.model.view import TimelineEvent
 from console.model.vocabulary import Symptom
+from console.util.structs import replace
 
 from .parts import FAULT_AT, WALL
 

@@ -7,14 +7,13 @@ import math
 import time
 from dataclasses import dataclass
 
-from msgspec.structs import replace
-
 from console.model.cluster import Interval
-from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, InjectionRequest, InjectionState, Refusal, Revert
+from console.model.health.cluster_level import Level
 from console.model.incident import Incident
 from console.model.view import RevertProgress, TimelineEvent, Timer, View
+from console.util.structs import replace
 
 from . import fakes, happenings, parts
 from .fake_session import FakeSession

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import math
 
-from msgspec.structs import replace
-
 from console.model.cluster import (
     Cluster,
     Instance,
@@ -24,6 +22,7 @@ from console.model.component import Role
 from console.model.fault import Availability, Fault, Param
 from console.model.observation import Reach
 from console.model.view import FaultEntry
+from console.util.structs import replace
 
 WALL = 1_763_640_000.0
 NOW = 300.0

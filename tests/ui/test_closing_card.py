@@ -6,14 +6,14 @@ import asyncio
 import xml.etree.ElementTree as ET
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.crash import Crash, CrashLog
-from console.model.private_text import hide_private
 from console.model.view import Timer
 from console.session.detection_timer import DetectionTiming
 from console.ui.closing_card import ClosingCard
+from console.util.private_text import hide_private
+from console.util.structs import replace
 from tests.detect.test_exits import ENDED, end_server
 
 from . import fakes

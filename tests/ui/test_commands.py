@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.ui.commands import Command, Problem, find_common_start, parse_command, suggest_completions
 from console.ui.keys import list_command_keys
+from console.util.structs import replace
 
 from . import fakes
 

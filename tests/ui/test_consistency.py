@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.model.consistency import CheckRequest, CheckTick
 from console.model.fault import Refusal
 from console.ui.screens.consistency import ConsistencyScreen, draw_lanes
 from console.ui.screens.dashboard import Dashboard
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

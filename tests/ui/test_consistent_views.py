@@ -9,11 +9,10 @@ import re
 from collections.abc import Sequence
 
 import pytest
-from msgspec.structs import replace
 
-from console.model.cluster_level import Level, evaluate_level
 from console.model.fault import InjectionState
 from console.model.fault_outcome import build_outcome
+from console.model.health.cluster_level import Level, evaluate_level
 from console.model.view import View
 from console.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
@@ -21,6 +20,7 @@ from console.ui.panes.faults import list_shown_injections
 from console.ui.panes.regions import RegionTable
 from console.ui.panes.timer import format_figure
 from console.ui.widgets.header import Header
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from .driving import open_app

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 from textual import events
 from textual.geometry import Size
 
 from console.ui.panes.base import Pane
 from console.ui.styled_text import get_plain_text
 from console.ui.view_feed import CHECK_PERIOD_S
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

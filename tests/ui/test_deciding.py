@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
-
 from console.model.diagnosis import Ambiguity
 from console.model.view import View
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

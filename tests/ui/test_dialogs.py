@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.component import Role
 from console.model.fault import Refusal
@@ -13,6 +12,7 @@ from console.ui.overlays.inject import KindPicker, TargetPicker, can_inject, lis
 from console.ui.overlays.preview import PreviewForm, choose_step
 from console.ui.screens.base import ConsoleScreen
 from console.ui.screens.details import DetailsScreen
+from console.util.structs import replace
 from tests.marks import parametrize_first_quick
 
 from . import fakes

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
+
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

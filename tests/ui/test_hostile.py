@@ -7,7 +7,6 @@ import unicodedata
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from console.model.cluster import Instance
 from console.model.component import Role
@@ -17,6 +16,7 @@ from console.ui.panes.strip import build_event_line
 from console.ui.styled_text import get_plain_text, measure_width
 from console.ui.widgets.board import Board, find_changed_cells
 from console.ui.widgets.header import build_header_parts, compose_header
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app, open_failing_app
@@ -71,7 +71,9 @@ def test_event_lines_are_sanitized(text: str, source: str) -> None:
 @given(st.text(max_size=40), st.integers(6, 240), st.sampled_from(sorted(fakes.STATES)))
 def test_the_header_is_exactly_as_wide_as_the_screen(project: str, columns: int, state: str) -> None:
     view = replace(fakes.STATES[state], project=project)
-    row = compose_header(build_header_parts(view, True, False, 0, True), "kill", columns)
+    row = compose_header(
+        build_header_parts(view, connected=True, failed=False, quiet=0, read_only=True), "kill", columns
+    )
     assert measure_width(row) == columns
     assert row[-1][1] == "kill"
     assert "ctrl+r" in row[-1][0] or "^R" in row[-1][0]

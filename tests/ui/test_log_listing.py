@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 from textual.geometry import Offset
 from textual.selection import Selection
 
@@ -13,6 +12,7 @@ from console.model.view import ComponentDetails, TimelineEvent
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen, LogTail
 from console.ui.screens.timeline import EventList
+from console.util.structs import replace
 
 from . import fakes
 from .driving import Driver, open_app

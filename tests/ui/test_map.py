@@ -6,13 +6,13 @@ import asyncio
 import re
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.cluster import Instance, Store
 from console.model.component import Role
 from console.model.view import View
 from console.session.game_master import remove_opinion
 from console.ui.widgets.header import Header
+from console.util.structs import replace
 
 from . import fakes, parts
 from .driving import open_app

@@ -6,7 +6,6 @@ import asyncio
 import re
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster
 from console.model.diagnosis import DiagnosisStatus
@@ -17,6 +16,7 @@ from console.ui.panes.timer import compare_with_pd, format_figure, list_lanes
 from console.ui.panes.topology_table import draw_share_bar
 from console.ui.status_words import LoadState, find_load_state
 from console.ui.styled_text import get_plain_text
+from console.util.structs import replace
 
 from . import fakes, happenings
 from .driving import open_app

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.view import Chapter, ChapterFocus
 from console.ui.commands import Command, Problem, parse_command, suggest_completions
 from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.regions import RegionsScreen
+from console.util.structs import replace
 
 from . import fakes
 from .driving import Driver, open_app

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.view import Chapter, ChapterFocus
 from console.ui.screens.card import CardScreen
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.cluster import Cluster
 from console.model.view import ComponentDetails
@@ -11,6 +10,7 @@ from console.ui.screens.dashboard import Dashboard
 from console.ui.screens.details import DetailsScreen
 from console.ui.screens.incidents import IncidentsScreen
 from console.ui.screens.timeline import TimelineScreen
+from console.util.structs import replace
 
 from . import fakes
 from .driving import open_app

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
-from console.model.cluster_level import Level
-from console.model.cluster_status import build_cluster_status
 from console.model.consistency import Analysis, CheckPhase, CheckState, Verdict
 from console.model.fault import InjectionState
+from console.model.health.cluster_level import Level
+from console.model.health.cluster_status import build_cluster_status
 from console.model.view import DrillSheet, Mode
 from console.ui.status_words import (
     choose_console_word,
@@ -19,6 +18,7 @@ from console.ui.status_words import (
 )
 from console.ui.styled_text import get_plain_text
 from console.ui.widgets.header import build_header_parts, compose_header
+from console.util.structs import replace
 
 from . import fakes
 from .happenings import build_injection
@@ -103,7 +103,10 @@ def test_absence_is_not_staleness_in_a_sparse_record() -> None:
 @pytest.mark.parametrize("columns", [80, 120, 160])
 def test_header_layout_is_stable_when_a_fault_begins(columns: int) -> None:
     views = (fakes.build_view(), fakes.build_explained())
-    parts = (build_header_parts(view, True, False, 0, False, clock="12:34") for view in views)
+    parts = (
+        build_header_parts(view, connected=True, failed=False, quiet=0, read_only=False, clock="12:34")
+        for view in views
+    )
     calm, ill = (get_plain_text(compose_header(each, "kill", columns)) for each in parts)
     assert calm.index("HEALTHY") == ill.index("CLIENTS SLOWED")
     assert calm[: calm.index("HEALTHY")] == ill[: calm.index("HEALTHY")]

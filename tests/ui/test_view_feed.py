@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import pairwise
 
 import pytest
-from msgspec.structs import replace
 
-from console.model.own_process import BEAT_S
 from console.ui.view_feed import ViewFeed
+from console.util.own_process import BEAT_S
+from console.util.structs import replace
 
 from . import fakes
 from .fake_session import FakeSession

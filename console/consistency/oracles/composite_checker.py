@@ -8,7 +8,7 @@ from console.consistency.config import CheckConfig
 from console.faults.lab import Lab
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .checker import Checker, OracleClients
 from .follower_reads import FollowerReadChecker

@@ -15,7 +15,7 @@ from console.faults.lab import Lab
 from console.model.consistency import MIN_TESTED_OPERATIONS, OperationOutcome
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
-from console.model.text import pluralize
+from console.util.formatting import pluralize
 
 from .checker import Checker, OracleClients
 

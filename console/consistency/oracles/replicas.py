@@ -20,9 +20,9 @@ from console.faults.pd import admin as pd_admin
 from console.model.consistency import OperationOutcome
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
-from console.model.text import join_words, pluralize
 from console.tikv.raw_client import Checksum
 from console.tikv.region_route import RegionRoute, parse_region
+from console.util.formatting import join_words, pluralize
 
 from .checker import Checker, OracleClients
 

@@ -10,12 +10,12 @@ from console.boundary.shapes import read_list, read_mapping
 from console.consistency.config import CheckConfig
 from console.faults.lab import Lab, read_loop_time
 from console.faults.pd import admin as pd_admin
-from console.model.finite_number import parse_int
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
-from console.model.text import pluralize
 from console.tikv.pd_responses import ResponseError, reduce_count
 from console.tikv.timestamp_client import convert_to_wall
+from console.util.finite_number import parse_int
+from console.util.formatting import pluralize
 
 from .checker import Checker, OracleClients
 

@@ -13,9 +13,9 @@ from console.faults.lab import Lab
 from console.model.component import Role
 from console.model.oracles import Oracle, OracleResult
 from console.model.platform import PlatformError
-from console.model.text import join_words, pluralize
 from console.tikv.cluster_identity import request_cluster_id
 from console.tikv.timestamp_client import convert_to_wall
+from console.util.formatting import join_words, pluralize
 
 from .checker import Checker, OracleClients
 

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.demo.script import Script
 from console.model.view import View
 from console.observe.record import FlightRecord
 from console.session.replay.playback import ReplaySession
+from console.util.structs import replace
 
 from . import output_file
 from .camera import END_SEQUENCE, draw_frames
@@ -58,9 +58,9 @@ def record_demo(
             path,
             played_demo.frames,
             form,
-            f"Chaos Console: {script.title}",
-            _mark_chapters(played_demo.frames),
-            progress,
+            title=f"Chaos Console: {script.title}",
+            marks=_mark_chapters(played_demo.frames),
+            progress=progress,
         )
     )
 
@@ -86,7 +86,7 @@ def record_replay(
     progress: ProgressListener = lambda _: None,
 ) -> None:
     """Write the tape of a flight record, with markers at detections, reverts and ends of incidents. Raises OSError."""
-    asyncio.run(_record_replay(path, record, form, blind, reveal, speed, progress))
+    asyncio.run(_record_replay(path, record, form, blind, reveal=reveal, speed=speed, progress=progress))
 
 
 async def _record_replay(
@@ -102,7 +102,7 @@ async def _record_replay(
     session.set_speed(speed)
     frames = [replace(v, now=v.now / speed) for v in await session.build_views(FRAME_PERIOD_S * speed)]
     marks = [TapeEvent(t / speed, "m", label) for t, label in frames[-1].playback.marks] if frames[-1].playback else []
-    await _write_frames(path, frames, form, f"Chaos Console: {record.path.name}", marks, progress)
+    await _write_frames(path, frames, form, title=f"Chaos Console: {record.path.name}", marks=marks, progress=progress)
 
 
 async def _write_frames(

@@ -148,7 +148,7 @@ def play_demo(
     if application is None and script.application is not None:
         application = ApplicationSettings(SIMULATED_SCHEME + script.application)
     cluster = ClusterSpec(seed=seed, stores=stores, zones=zones, regions=REGIONS_A_STORE * stores)
-    return run_in_virtual_time(_play_demo(script, cluster, target, blind, detect_s, application))
+    return run_in_virtual_time(_play_demo(script, cluster, target, blind, detect_s=detect_s, application=application))
 
 
 @asynccontextmanager
@@ -188,7 +188,9 @@ async def open_virtual_session(
             )
         )
         SimObserver(world, session.feed)
-        session.sources.regions = RegionSource(lambda path, _: lab.pd.request_any("GET", path), clock, session.feed)
+        session.sources.regions = RegionSource(
+            lambda path, count_only: lab.pd.request_any("GET", path, count_only=count_only), clock, session.feed
+        )
         session.operations.list_faults()
         try:
             async with run_meanwhile("world", _repeat(WORLD_STEP_S, lab.advance_world)):
@@ -238,7 +240,10 @@ async def _play_demo(
     ) as session:
         lines: list[tuple[float, Chapter, str]] = []
         options = PlayOptions(
-            lambda chapter, line: lines.append((session.now(), chapter, line)), True, target, detect_s
+            lambda chapter, line: lines.append((session.now(), chapter, line)),
+            auto=True,
+            target=target,
+            detect_s=detect_s,
         )
         played_demo = PlayedDemo(session, GuidedDemo(session, script, options), lines=lines)
         async with run_meanwhile("frames", _repeat(FRAME_PERIOD_S, lambda: played_demo.frames.append(session.view()))):

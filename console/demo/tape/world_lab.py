@@ -156,7 +156,11 @@ class _StagedKind(FaultKind[WorldLab, _StagedUndo]):
 
     async def check_availability(self, lab: WorldLab) -> Availability:
         is_staged = self.spec.kind in ACT_BY_NAME
-        return Availability(True) if is_staged else Availability(False, "it cannot be staged without an engine")
+        return (
+            Availability(ok=True)
+            if is_staged
+            else Availability(ok=False, reason="it cannot be staged without an engine")
+        )
 
     async def plan(self, lab: WorldLab, target: InstanceFacts, spec: InjectionSpec) -> _StagedUndo:
         return {**build_undo(target), "id": spec.id, "params": dict(spec.params)}

@@ -7,8 +7,6 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from msgspec.structs import replace
-
 from console.consistency.child import Work
 from console.consistency.config import CheckConfig
 from console.consistency.oracles.checker import OracleClients
@@ -29,6 +27,7 @@ from console.sim.wire.tikv.raw_service import check_cluster_id, format_response,
 from console.storage import Database
 from console.tikv.raw_client import RawClient
 from console.tikv.timestamp_client import TimestampClient
+from console.util.structs import replace
 
 from .world_lab import WorldLab
 
@@ -138,7 +137,11 @@ class WorldRecorder(_WorldProcess[CheckState]):
 
     def __init__(self, lab: WorldLab, db: Database, config: CheckConfig) -> None:
         oracle_clients = OracleClients(WorldRawClient(lab), _WorldTimestampClient(lab))
-        super().__init__(lambda emit: CheckProcess(config, lab, db, emit, WorldRawClient(lab), oracle_clients))
+        super().__init__(
+            lambda emit: CheckProcess(
+                config=config, lab=lab, db=db, emit=emit, client=WorldRawClient(lab), oracle_clients=oracle_clients
+            )
+        )
 
     async def follow_states(self) -> AsyncIterator[CheckState]:
         """Yield its states until it has ended."""
@@ -151,4 +154,8 @@ class WorldLoad(_WorldProcess[OwnLoadState]):
 
     def __init__(self, lab: WorldLab, db: Database, config: LoadConfig) -> None:
         start_second = partial(WorldLoad, lab, db)
-        super().__init__(lambda emit: OwnLoadProcess(config, lab, db, emit, WorldRawClient(lab), start_second))
+        super().__init__(
+            lambda emit: OwnLoadProcess(
+                config=config, lab=lab, db=db, emit=emit, client=WorldRawClient(lab), start_second=start_second
+            )
+        )

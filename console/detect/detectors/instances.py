@@ -11,8 +11,8 @@ from console.detect.ledger import WITHDRAWN, Detector, Ledger, Samples
 from console.detect.symptoms import EXIT_CODE_OF_KILL, EXIT_CODES_OF_STOP, MOMENT_S, format_figure, is_failure_code
 from console.model.cluster import Cluster, EngineEvent, Instance, InstanceStats
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.crash import CRASH_SIGNALS, SHUT_DOWN, Crash
+from console.model.health.component_health import MAX_EVENT_DELAY_S, is_leftover, is_stranger
 from console.model.incident import Finding
 from console.model.vocabulary import FaultWord, Symptom
 
@@ -111,7 +111,7 @@ class InstanceDetector(Detector):
             died_at = c.since
         code, reason = _read_exit_status(c, known_finding)
         back_at = None if is_down else max(c.since, died_at)
-        fault = _name_exit(c, events, code, died_at, back_at, ledger)
+        fault = _name_exit(c, events, code, died_at, back_at=back_at, ledger=ledger)
         if fault is FaultWord.KILL and reason == SHUT_DOWN:  # it ended before the session, so no event tells of it
             fault = FaultWord.STOP
         is_log_awaited = fault is FaultWord.CRASH and _may_be_interrupted_pd(c, events, code, died_at, cluster.t)

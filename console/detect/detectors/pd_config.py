@@ -8,10 +8,10 @@ from typing import Any
 
 from console.detect.ledger import Detector, Ledger
 from console.model.cluster import Cluster
-from console.model.finite_number import parse_int, read_finite
-from console.model.health_problems import may_be_held
+from console.model.health.health_problems import may_be_held
 from console.model.vocabulary import SHUFFLE_SCHEDULERS, FaultWord, Symptom
 from console.tikv.names import WHOLE_PD
+from console.util.finite_number import parse_int, read_finite
 
 SCHEDULE_LIMITS = ("leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit")
 # PD's default is 15 peers a minute. Operators raise the rate for a while and set it back, which is no fault.

@@ -8,9 +8,9 @@ from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import Cluster, Member, Probe
 from console.model.observation import Reach
-from console.model.text import join_words
 from console.model.vocabulary import Symptom
 from console.tikv.names import WHOLE_PD
+from console.util.formatting import join_words
 
 LEADER_LOST_S = 1.5  # without an answer that needs the leader; a transfer takes less
 UNHEALTHY_S = 1.0

@@ -8,10 +8,10 @@ from console.detect.ledger import Detector, Ledger
 from console.detect.symptoms import Signal
 from console.model.cluster import Cluster, PdStore
 from console.model.component import natural_sort_key
-from console.model.component_health import MAX_BUSY_HEARTBEAT_AGE_S
-from console.model.health_problems import is_joining, is_tombstone
-from console.model.text import join_words
+from console.model.health.component_health import MAX_BUSY_HEARTBEAT_AGE_S
+from console.model.health.health_problems import is_joining, is_tombstone
 from console.model.vocabulary import Symptom
+from console.util.formatting import join_words
 
 HEARTBEAT_PERIOD_S = 10.0  # docs/facts/tikv.md 2.2
 LATE_HEARTBEAT_S = 12.5  # the period, the transport and the slack of a busy machine

@@ -9,7 +9,7 @@ from console.detect.ledger import Detector, Ledger, Samples
 from console.detect.noise import list_published_probes
 from console.detect.symptoms import MOMENT_S, Signal
 from console.model.cluster import MISSES_UNTIL_LOST, Cluster, Probe
-from console.model.component_health import answers_directly
+from console.model.health.component_health import answers_directly
 from console.model.observation import Reach
 from console.model.vocabulary import Symptom
 

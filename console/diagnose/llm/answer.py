@@ -9,8 +9,8 @@ from console.diagnose.signatures import TYPICAL_CLUES, load_signatures
 from console.model.diagnosis import SEVERITIES, Diagnosis, Hypothesis
 from console.model.fault_catalogue import DIAGNOSIS_WORDS
 from console.model.platform import load_traits
-from console.model.text import clean_block, clean_line
 from console.model.vocabulary import FaultWord
+from console.util.safe_output import clean_block, clean_line
 
 from .bundle import COMPONENT_GROUPS, Bundle
 from .message import DiagnosisAnswer, DiagnosisError, Message

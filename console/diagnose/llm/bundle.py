@@ -18,10 +18,10 @@ from console.diagnose.commands import KnownComponent, find_component
 from console.model.client_stats import build_client_stats, find_shown_round
 from console.model.cluster import Cluster, Probe, name_vantage
 from console.model.component import natural_sort_key
-from console.model.component_health import list_plain_servers
+from console.model.health.component_health import list_plain_servers
 from console.model.incident import Incident
 from console.model.observation import Reach
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 TOKEN_BUDGET = 2500  # for the whole evidence of an incident
 CHARS_PER_TOKEN = 3.3  # docs/facts/diagnosis.md 2.1: measured average for such text

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct, field
 
 from console.model.diagnosis import Diagnosis
-from console.model.text import clean_block, clean_line, clean_structure
+from console.util.safe_output import clean_block, clean_line, clean_structure
 
 MAX_TEXT_LENGTH = 64_000  # characters of a message; 4,000 tokens take a quarter of it
 MAX_BLOCKS = 50

@@ -18,8 +18,9 @@ from msgspec import Struct
 
 from console.boundary import caps, http_body
 from console.model.fault import Fault
-from console.model.text import clean_line, register_credentials, register_environment_secrets, register_secret
 from console.settings import DiagnoseSettings
+from console.util.safe_output import clean_line
+from console.util.secrets import register_credentials, register_environment_secrets, register_secret
 
 from .answer import MAX_TOKENS, check_complete, format_error, parse_answer
 from .bundle import Bundle

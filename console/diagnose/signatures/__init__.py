@@ -20,6 +20,7 @@ import msgspec
 from console.model.component import PLAIN_ROLES, Role
 from console.model.platform import Action, Traits, load_traits
 from console.model.vocabulary import FaultWord, Symptom
+from console.util.structs import replace
 
 
 class Clue(StrEnum):
@@ -95,8 +96,8 @@ class Signature(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         lines = (
             c if c.startswith("pd-ctl ") else traits.commands.get(Action(c), "") for c in adapted_signature.commands
         )
-        wording = traits.wording.get(adapted_signature.topic, {})
-        return msgspec.structs.replace(adapted_signature, commands=tuple(filter(None, lines)), **wording)
+        wording: Mapping[str, Any] = traits.wording.get(adapted_signature.topic, {})
+        return replace(adapted_signature, commands=tuple(filter(None, lines)), **wording)
 
 
 def parse_signature(fault: str, table: Mapping[str, Any], groups: Mapping[str, Any]) -> Signature:

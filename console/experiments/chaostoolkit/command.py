@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Mapping
 from typing import Any
 
-from console.model.own_process import build_own_command, build_own_environment
+from console.util.own_process import build_own_command, build_own_environment
 
 DEADLINE_S = 120.0
 

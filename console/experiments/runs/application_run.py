@@ -7,8 +7,6 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.experiments.application_verdict import ApplicationFault, FaultTrial, Survival, list_advice
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.criteria import CRITERION_METRICS, LAG_METRIC, Criterion, take_sample
@@ -19,6 +17,7 @@ from console.model.fault_catalogue import FAULTS
 from console.reports.run_report import build_report
 from console.session.live import Session
 from console.storage import audit, runs
+from console.util.structs import replace
 
 from .evidence import read_versions
 from .experiment import (

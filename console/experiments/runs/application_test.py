@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.experiments.application_verdict import (
     BUSIEST_STORE,
     ApplicationFault,
@@ -17,15 +15,16 @@ from console.experiments.application_verdict import (
 from console.faults.revert_procedure import find_worst_outcome
 from console.model.application import ApplicationState, Period
 from console.model.application_stats import find_cluster_return, is_serving, list_cluster_outages
-from console.model.cluster_level import list_open
 from console.model.component import SERVER_ROLES
-from console.model.component_health import evaluate_components
-from console.model.correlation import use_correlation_id
 from console.model.fault import Injection, InjectionRequest, Outcome, Refusal
-from console.model.text import format_duration
+from console.model.health.cluster_level import list_open
+from console.model.health.component_health import evaluate_components
 from console.observe.supervised_source import run_meanwhile
 from console.session.application_controller import NotReadyError
 from console.session.live import Session
+from console.util.correlation import use_correlation_id
+from console.util.formatting import format_duration
+from console.util.structs import replace
 
 from .application_run import TrialRecord, store_trial
 from .experiment import find_scratch
@@ -62,7 +61,7 @@ class ApplicationTest:
     async def prepare(self) -> None:
         """Wait until the application is ready, and has served steadily. Raises NotReadyError."""
         session = self._session
-        session.reading.set_wanted(True)  # they alone tell when the cluster serves
+        session.reading.set_wanted(is_wanted=True)  # they alone tell when the cluster serves
         await session.application.wait_until_ready()
         ready_at = session.now()
         await self._wait_until(lambda: self._is_calm(ready_at, CALM_S) or bool(self._application.end), MAX_RECOVERY_S)

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import to_builtins
-from msgspec.structs import replace
 
 from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, remove_inline_secrets, restore_inline_secrets
@@ -22,14 +21,15 @@ from console.experiments.parser import ExperimentDocument, ReadingError, read_do
 from console.experiments.run_state import RunState
 from console.experiments.validation import check_experiment
 from console.model.campaign import Campaign, CampaignSpending, CampaignState, ItemState
-from console.model.cluster_level import Level
 from console.model.experiment import Experiment, Run, Status
 from console.model.fault import Outcome
-from console.model.text import clean_line
+from console.model.health.cluster_level import Level
 from console.session.live import Session
 from console.session.options import Options
 from console.storage import Database, StorageError, audit, campaigns
 from console.storage.campaigns import StoredCampaign, StoredItem
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .experiment import create_run_id, run_experiment
 
@@ -223,7 +223,13 @@ class CampaignRunner:
 
         try:
             run = await run_experiment(
-                self.session, experiment, self.home, self.db, self.listener.on_step, run_id, keep_state
+                self.session,
+                experiment,
+                home=self.home,
+                db=self.db,
+                emit=self.listener.on_step,
+                run_id=run_id,
+                seen=keep_state,
             )
             await campaigns.note_spent(self.db, self.id, item, self._calculate_spending())
         finally:

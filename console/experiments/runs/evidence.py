@@ -9,10 +9,10 @@ from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 from console.reports.finding_archive import Evidence
 from console.tikv.address import PD_API
+from console.util.safe_output import clean_line
 
 LOG_LINES = 2000
 MAX_SERVERS = 24

@@ -13,9 +13,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-import msgspec
-from msgspec.structs import replace
-
 from console import __version__
 from console.detect.crashes import OrderedEnd
 from console.experiments import chaoslib_runner, library
@@ -34,9 +31,7 @@ from console.faults.scratch.evidence import format_place, read_destroyed_logs
 from console.faults.scratch.record import ScratchRecord
 from console.model.cluster import Cluster
 from console.model.consistency import CheckRequest, CheckState
-from console.model.correlation import use_correlation_id
 from console.model.crash import Crash
-from console.model.data_folder import make_private_folder
 from console.model.experiment import Experiment, HypothesisState, Run, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert
 from console.model.fault_catalogue import FAULTS
@@ -44,7 +39,6 @@ from console.model.incident import Incident
 from console.model.platform import PlatformError
 from console.model.session_api import RefusedError
 from console.model.session_events import RunEnded
-from console.model.text import clean_line, clean_structure, redact_known_secrets, redact_known_secrets_in
 from console.observe.instance_facts import ENVIRONMENT_LABEL
 from console.observe.record import RecordError, list_parts, read_lines
 from console.reports.finding_archive import EXPERIMENT_FILE, write_archive
@@ -56,6 +50,11 @@ from console.settings import ApplicationSettings
 from console.storage import Database, audit, runs, started_runs
 from console.tikv.canary import NOT_WRITTEN, Canary, CanaryError
 from console.tikv.cluster_identity import request_cluster_id
+from console.util.correlation import use_correlation_id
+from console.util.data_folder import make_private_folder
+from console.util.safe_output import clean_line, clean_structure
+from console.util.secrets import redact_known_secrets, redact_known_secrets_in
+from console.util.structs import replace
 
 from .evidence import collect_evidence, read_versions
 from .follow_up import CI_SCRIPT, REPORTS_OUTBOX, build_ci_script, copy_to_outbox, escalate_run
@@ -244,7 +243,9 @@ async def run_experiment(
     folder = home / "experiments" / run_id
     if (application := session.application.settings) is not None and experiment.breaks:
         experiment = replace(experiment, criteria=add_lag_criterion(experiment.criteria, application.within))
-    await started_runs.add_begun_run(db, run_id, experiment, _build_location(session), began, str(folder))
+    await started_runs.add_begun_run(
+        db, run_id, e=experiment, place=_build_location(session), began_wall=began, folder=str(folder)
+    )
     try:
         context = SessionContext(session, experiment, watched_since)
         try:
@@ -254,7 +255,9 @@ async def run_experiment(
                 if experiment.approved_by:
                     approval = {"id": run_id, "title": experiment.title, "approved_by": experiment.approved_by}
                     await audit.append(db, "experiment", "approval", approval)
-                return await _run_and_store(context, session, experiment, folder, db, emit, began, seen, repeats)
+                return await _run_and_store(
+                    context, session, experiment, folder, db=db, emit=emit, began=began, on_sample=seen, repeats=repeats
+                )
         finally:
             await context.close_toolkit()
     except BaseException as error:
@@ -369,7 +372,7 @@ async def _archive_finding(session: Session, lab: Lab, run: Run, folder: Path) -
     document = remove_inline_secrets(run.experiment.raw)
     if scratch is not None:  # Whoever gets the archive has no such lab, so its file describes one.
         document = add_lab(document, scratch.spec)
-        scratch = msgspec.structs.replace(scratch, is_temporary=True)
+        scratch = replace(scratch, is_temporary=True)
     command = _build_rerun_command(session, run.experiment, EXPERIMENT_FILE, scratch)
     await asyncio.to_thread(write_archive, folder, run, document, command, evidence)
 

@@ -14,7 +14,6 @@ from random import Random
 
 import yaml
 from msgspec import Struct, to_builtins
-from msgspec.structs import replace
 
 from console.experiments.budget import calculate_spending, find_budget_excess
 from console.experiments.parser import ExperimentDocument
@@ -33,6 +32,7 @@ from console.model.fault_catalogue import BACKGROUND_KINDS, FAULTS
 from console.model.oracles import Oracle
 from console.model.platform import PlatformError
 from console.session.live import Session
+from console.util.structs import replace
 
 from .experiment import NO_CHECK, StepListener, create_run_id, run_experiment
 
@@ -227,7 +227,14 @@ class Exploration:
         states: list[RunState] = []
         db = session.resources.database
         run = await run_experiment(
-            session, experiment, self._home, db, self._emit, run_id, states.append, self._watched_since
+            session,
+            experiment,
+            home=self._home,
+            db=db,
+            emit=self._emit,
+            run_id=run_id,
+            seen=states.append,
+            watched_since=self._watched_since,
         )
         if run.marks:
             self._watched_since = run.marks[-1].t

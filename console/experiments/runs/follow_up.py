@@ -12,13 +12,14 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from console.model.data_folder import make_private_folder
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Run
 from console.model.fault import Outcome
-from console.model.text import clean_line, redact_known_secrets
 from console.model.ticket import WHOLE_CLUSTER, TicketAct
 from console.storage import Database, StorageError, audit, tickets
+from console.util.data_folder import make_private_folder
+from console.util.safe_output import clean_line
+from console.util.secrets import redact_known_secrets
 
 LOG = logging.getLogger(__name__)
 ESCALATION_ACTOR = "experiment"

@@ -8,15 +8,14 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from console.model.experiment import CriterionVerdict, Experiment, GateResult, Run
 from console.model.fault import Outcome
 from console.model.session_api import RefusedError
-from console.model.text import clean_line
 from console.model.view import ExperimentEntry, ExperimentRun
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 if TYPE_CHECKING:
     from ..run_state import RunState
@@ -91,7 +90,8 @@ class LibraryExperiments:
             await audit.append(self._db, actor.policy.who, "confirm", row)
         except StorageError as error:
             raise RefusedError(f"not confirmed: {error}") from error
-        self._update_run(awaits_confirmation=False)
+        if self.run is not None:
+            self.run = replace(self.run, awaits_confirmation=False)
         self._session.report_action(f"the rollback of run {self._run_id} is confirmed")
 
     async def _run_experiment(self, experiment: Experiment) -> None:
@@ -109,19 +109,22 @@ class LibraryExperiments:
             )
         except (StorageError, OSError) as error:
             reason = f"the run could not be stored: {error}"
-            self._update_run(status="EXPERIMENT_FAILED", rollback="", why=reason)
+            if self.run is not None:
+                self.run = replace(self.run, status="EXPERIMENT_FAILED", rollback="", why=reason)
             self._session.report_action(f"experiment {experiment.name}: EXPERIMENT_FAILED, {reason}")
         else:
-            self._update_run(
-                status=run.status.value,
-                rollback=run.rollback.value,
-                why=clean_line(run.why, 400),
-                outage=run.outage,
-                verdicts=_build_verdict_rows(run.verdicts),
-                gates=_build_gate_rows(run.gates),
-                report=self._get_report_path(run),
-                awaits_confirmation=bool(run.reverts) and run.rollback is Outcome.COMPLETE,
-            )
+            if self.run is not None:
+                self.run = replace(
+                    self.run,
+                    status=run.status.value,
+                    rollback=run.rollback.value,
+                    why=clean_line(run.why, 400),
+                    outage=run.outage,
+                    verdicts=_build_verdict_rows(run.verdicts),
+                    gates=_build_gate_rows(run.gates),
+                    report=self._get_report_path(run),
+                    awaits_confirmation=bool(run.reverts) and run.rollback is Outcome.COMPLETE,
+                )
             self._run_id = run.id
             if self._send_report is not None:
                 # A task of its own, so that a slow route does not hold up the next experiment.
@@ -136,17 +139,15 @@ class LibraryExperiments:
         from .live_status import find_phase_end, read_live_status
 
         status = read_live_status(state)
-        self._update_run(
-            phase=status.phase,
-            phase_ends=find_phase_end(state),
-            gauges=status.gauges,
-            verdicts=_build_verdict_rows(status.verdicts),
-            gates=_build_gate_rows(status.gates),
-        )
-
-    def _update_run(self, **changes: object) -> None:
         if self.run is not None:
-            self.run = replace(self.run, **changes)
+            self.run = replace(
+                self.run,
+                phase=status.phase,
+                phase_ends=find_phase_end(state),
+                gauges=status.gauges,
+                verdicts=_build_verdict_rows(status.verdicts),
+                gates=_build_gate_rows(status.gates),
+            )
 
     def _get_report_path(self, run: Run) -> str:
         return str(self._home / "experiments" / run.id / "report.md")
@@ -173,15 +174,15 @@ def _load_library() -> tuple[Experiment, ...]:
 def _build_entry(e: Experiment) -> ExperimentEntry:
     method = tuple(s.summary for s in e.method)
     return ExperimentEntry(
-        e.name,
-        e.title,
-        e.type,
-        e.scope,
-        e.failure_type,
-        e.max_targets,
-        e.hypothesis,
-        method,
-        e.criteria,
-        (*e.abort_if, *(f"{c} (after the restore)" for c in e.abort_after)),
-        e.duration_s,
+        name=e.name,
+        title=e.title,
+        type=e.type,
+        scope=e.scope,
+        failure=e.failure_type,
+        targets=e.max_targets,
+        hypothesis=e.hypothesis,
+        method=method,
+        criteria=e.criteria,
+        abort_if=(*e.abort_if, *(f"{c} (after the restore)" for c in e.abort_after)),
+        duration_s=e.duration_s,
     )

@@ -53,4 +53,11 @@ def _build_gauge(state: RunState, measure: Measure) -> Gauge:
     within_bound = None if bound is None or live is None else bound.is_kept_by(live)
     baseline = find_phase_median(state.samples, "baseline", measure)
     label = "CPU limit used (max)" if measure.name == "cpu" else measure.label  # steps give percent of a core
-    return Gauge(label, measure.unit, baseline, live, "" if bound is None else str(bound), within_bound)
+    return Gauge(
+        name=label,
+        unit=measure.unit,
+        baseline=baseline,
+        live=live,
+        limit="" if bound is None else str(bound),
+        kept=within_bound,
+    )

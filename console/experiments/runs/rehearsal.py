@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.experiments import criteria
 from console.faults.revert_procedure import find_worst_outcome
@@ -17,6 +16,7 @@ from console.model.experiment import Experiment, Step
 from console.model.fault import InjectionRequest, Outcome, Preview, Refusal, Revert
 from console.session.live import Session
 from console.storage import Database, audit, runs
+from console.util.structs import replace
 
 from .experiment import SessionContext
 

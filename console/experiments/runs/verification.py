@@ -17,14 +17,14 @@ from console.faults.lab import Lab
 from console.faults.platform import get_platform
 from console.model.cluster import Cluster
 from console.model.component import SERVER_ROLES, Role
-from console.model.component_health import ComponentHealth, Condition, evaluate_components
+from console.model.health.component_health import ComponentHealth, Condition, evaluate_components
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 from console.storage import Database, audit, started_runs
 from console.storage.journal import Journal
 from console.storage.runs import StoredRun
 from console.storage.started_runs import BegunRun
+from console.util.safe_output import clean_line
 
 REPORT_FILES = ("report.md", "report.json", "behaviour.jsonl", "recovery.json", "plot.svg")
 UNHEALTHY_PEERS = ("miss-peer", "down-peer", "offline-peer")
@@ -70,16 +70,18 @@ async def _check_journal(db: Database, run: StoredRun | None, begin: BegunRun | 
     live = [i for i in injections if i.state.live]
     if live:
         still_live = ", ".join(f"{i.id} {i.kind} on {i.component} is {i.state.value}" for i in live)
-        return CheckResult("injections", False, f"{still_live}; run `chaos-console revert`")
-    return CheckResult("injections", True, f"{len(injections)} of this run in the journal, none of them live")
+        return CheckResult("injections", passed=False, message=f"{still_live}; run `chaos-console revert`")
+    return CheckResult(
+        "injections", passed=True, message=f"{len(injections)} of this run in the journal, none of them live"
+    )
 
 
 def _check_files(run: StoredRun) -> CheckResult:
     folder = Path(run.folder)
     missing = [name for name in REPORT_FILES if not (folder / name).is_file() or not (folder / name).stat().st_size]
     if missing:
-        return CheckResult("files", False, f"missing or empty in {folder}: {', '.join(missing)}")
-    return CheckResult("files", True, f"{len(REPORT_FILES)} in {folder}")
+        return CheckResult("files", passed=False, message=f"missing or empty in {folder}: {', '.join(missing)}")
+    return CheckResult("files", passed=True, message=f"{len(REPORT_FILES)} in {folder}")
 
 
 def _check_consistency(run: StoredRun) -> CheckResult:
@@ -89,16 +91,16 @@ def _check_consistency(run: StoredRun) -> CheckResult:
         data = json_text.decode_json(written_report, caps.OWN_FILE)
         text = text_file.read_file(Path(run.folder) / "report.md", caps.OWN_FILE).decode()
     except (OSError, ValueError) as error:
-        return CheckResult("report", False, f"cannot be read: {clean_line(error, 200)}")
+        return CheckResult("report", passed=False, message=f"cannot be read: {clean_line(error, 200)}")
     # Both are converted to JSON, because a value that JSON lacks (a date in a file) became text in only one of them.
     if json.loads(json.dumps(data, default=str)) != json.loads(json.dumps(run.journal, default=str)):
-        return CheckResult("report", False, "report.json differs from the journal in the database")
+        return CheckResult("report", passed=False, message="report.json differs from the journal in the database")
     own_data = data["chaos-console"]
     if (own_data["id"], own_data["status"], own_data["rollback"]) != (run.id, run.status, run.rollback):
-        return CheckResult("report", False, "the journal and the database row have different statuses")
+        return CheckResult("report", passed=False, message="the journal and the database row have different statuses")
     if f"**Status: {run.status}**" not in text or f"`{run.id}`" not in text:
-        return CheckResult("report", False, "report.md is about another run or status")
-    return CheckResult("report", True, "report.json, report.md and the database agree")
+        return CheckResult("report", passed=False, message="report.md is about another run or status")
+    return CheckResult("report", passed=True, message="report.json, report.md and the database agree")
 
 
 # -- the cluster now --------------------------------------------------------------------------------------------------
@@ -163,9 +165,11 @@ async def _check_log(lab: Lab, instance: InstanceFacts, began_wall: float, ended
     )
     if after:
         return CheckResult(
-            name, False, f"{len(after)} error line(s) since its end, first: {_shorten_line(after[0])}; {meanwhile}"
+            name,
+            passed=False,
+            message=f"{len(after)} error line(s) since its end, first: {_shorten_line(after[0])}; {meanwhile}",
         )
-    return CheckResult(name, True, f"none since its end; {meanwhile}")
+    return CheckResult(name, passed=True, message=f"none since its end; {meanwhile}")
 
 
 def find_errors(lines: Sequence[str], began_wall: float, ended_wall: float) -> tuple[list[str], list[str]]:

@@ -8,17 +8,17 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.boundary.text_file import has_file
 from console.diagnose.llm.message import TokenUsage
 from console.diagnose.llm.model_client import HIGHEST_PRICE, estimate_cost
 from console.diagnose.llm.prompt import Looker
 from console.model.diagnosis import Advice, AttachedFile, DiagnosisStatus
-from console.model.text import clean_line, find_nearest
 from console.settings import Settings
 from console.storage import Database, StorageError
 from console.storage.advice import Turn, add_advice, list_turns, read_cost_today
+from console.util.formatting import find_nearest
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from . import recorded, rule_answer
 from .fact import AdviceRequest, FactSources
@@ -79,7 +79,15 @@ def calculate_price(advice: Advice) -> float:
 
 
 def _build_turn(advice: Advice, usd: float) -> Turn:
-    return Turn(time.time(), advice.conversation, advice.mode, advice.question, advice.author, advice.text, usd)
+    return Turn(
+        at_wall=time.time(),
+        ticket=advice.conversation,
+        mode=advice.mode,
+        question=advice.question,
+        author=advice.author,
+        text=advice.text,
+        usd=usd,
+    )
 
 
 class QuestionError(Exception):

@@ -7,15 +7,15 @@ from collections import defaultdict
 from collections.abc import Sequence
 from statistics import linear_regression
 
-from console.model.cluster_level import count_well
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import Condition, evaluate_components, list_components
 from console.model.diagnosis import SuggestedAction
+from console.model.health.cluster_level import count_well
+from console.model.health.component_health import Condition, evaluate_components, list_components
 from console.model.measures import measure_baseline_ops
-from console.model.quantity import format_size, parse_size
-from console.model.text import join_words, pluralize
 from console.storage import StorageError, runs, watch_log
 from console.storage.watch_log import StoreSpace
+from console.util.formatting import join_words, pluralize
+from console.util.quantity import format_size, parse_size
 
 from .fact import AdviceRequest, Fact, format_list, format_live_source
 

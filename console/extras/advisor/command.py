@@ -30,10 +30,10 @@ from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed
 from console.extras.advisor.live_facts import PERCENTILE_WORDS
 from console.extras.advisor.recorded import add_recording
-from console.model.cluster_level import count_well
 from console.model.component import Role
 from console.model.diagnosis import RULES_AUTHOR, Advice, AttachedFile, DiagnosisStatus
 from console.model.exit_codes import ExitCode
+from console.model.health.cluster_level import count_well
 from console.model.measures import measure_stores_p99_ms
 from console.model.session_api import AdvisorApi
 from console.model.view import View

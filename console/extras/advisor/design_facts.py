@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from console.boundary import caps, toml_text
-from console.model.text import pluralize
+from console.util.formatting import pluralize
 
 from . import code_index, manual_pages
 from .capacity_facts import describe_redundancy

@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from console.model.diagnosis import AttachedFile, SuggestedAction
 from console.model.session_api import ReportsApi, SearchApi, TicketsApi
-from console.model.text import clean_line
 from console.model.view import ComponentDetails, View
 from console.storage import Database
+from console.util.safe_output import clean_line
 
 from .wording import Question
 

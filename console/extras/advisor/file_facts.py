@@ -9,15 +9,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from msgspec.structs import replace
-
 from console.boundary import caps, json_text, text_file, toml_text, yaml_text
 from console.boundary.log_stream import LogStream
 from console.boundary.shapes import read_mapping
 from console.model.diagnosis import AttachedFile
-from console.model.text import clean_line, strip_unprintable
 from console.observe.instance_facts import CONFIG_FILES_LABEL
 from console.settings import get_config_path
+from console.util.safe_output import clean_line, strip_unprintable
+from console.util.structs import replace
 
 from .checks import (
     Weakness,

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 
 from console.model.diagnosis import SuggestedAction
 from console.model.fault_catalogue import FAULTS
-from console.model.text import clean_line
 from console.model.view import View
 from console.tikv.names import ROLES_BY_SELECTOR, is_open_selector
+from console.util.safe_output import clean_line
 
 # The commands of the command line that show or repair something, with their arguments.
 PROPOSABLE_COMMANDS = {

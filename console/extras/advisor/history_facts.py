@@ -15,10 +15,8 @@ from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
 from console.model.diagnosis import SuggestedAction
 from console.model.experiment import Experiment, Status
-from console.model.finite_number import parse_int
 from console.model.listed_rows import FoundIn, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc_minute, pluralize
 from console.model.ticket import Ticket
 from console.model.view import Mode, View
 from console.storage import StorageError, drill_attempts
@@ -26,6 +24,8 @@ from console.storage.audit import read_login
 from console.storage.journal import Journal
 from console.storage.labs import EMBEDDED_PREFIX, KnownLab, list_labs
 from console.storage.started_runs import INTERRUPTED
+from console.util.finite_number import parse_int
+from console.util.formatting import format_utc_minute, pluralize
 
 from .fact import AdviceRequest, Fact
 from .live_facts import describe_repair

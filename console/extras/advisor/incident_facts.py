@@ -7,7 +7,7 @@ from console.model.diagnosis import Diagnosis, SuggestedAction
 from console.model.fault_catalogue import FAULTS
 from console.model.incident import Incident
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc_minute
+from console.util.formatting import format_utc_minute
 
 from .checks import log_text
 from .fact import AdviceRequest, Fact, format_live_source

@@ -5,21 +5,21 @@ from __future__ import annotations
 import re
 
 from console.model.cluster import Probe, Store
-from console.model.cluster_level import Level, count_well, list_reasons
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import (
+from console.model.diagnosis import SuggestedAction, format_confidence
+from console.model.fault import Injection
+from console.model.health.cluster_level import Level, count_well, list_reasons
+from console.model.health.component_health import (
     Condition,
     evaluate_components,
     evaluate_member,
     is_load_running,
     list_components,
 )
-from console.model.diagnosis import SuggestedAction, format_confidence
-from console.model.fault import Injection
 from console.model.incident import Incident
 from console.model.measures import MEASURES_BY_NAME, find_last_interval, measure_baseline_ops, measure_stores_p99_ms
-from console.model.text import pluralize
 from console.model.view import View
+from console.util.formatting import pluralize
 
 from . import key_names
 from .fact import AdviceRequest, Fact, format_list, format_live_source

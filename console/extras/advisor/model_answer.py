@@ -8,16 +8,16 @@ from secrets import token_hex
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.diagnose.llm.bundle import CHARS_PER_TOKEN, measure_size
 from console.diagnose.llm.message import Chunk, DiagnosisError, Message, NarrativeText, Thinking, TokenUsage, ToolCall
 from console.diagnose.llm.model_client import ModelClient, build_model_settings, estimate_cost
 from console.diagnose.llm.prompt import MODEL_TOOLS, Looker, fence_text
 from console.model.diagnosis import Advice, DiagnosisStatus
-from console.model.text import clean_block, clean_line
 from console.settings import DiagnoseSettings
 from console.storage.advice import Turn
+from console.util.safe_output import clean_block, clean_line
+from console.util.structs import replace
 
 from .fact import AdviceRequest, Fact
 from .grounding import PROPOSABLE_COMMANDS, extract_proposals, find_citations, find_invented
@@ -156,7 +156,7 @@ class ModelAuthor:
         facts = number_facts(facts_by_section)
         model = self.settings.model
         looks = self.settings.looks if self._run_tool is not None else 0
-        request_body, fence = build_request_body(model, mode, request, facts, earlier_turns, looks)
+        request_body, fence = build_request_body(model, mode, request, facts, earlier_turns=earlier_turns, looks=looks)
         if self._audit is not None:
             await self._audit("model", advice=mode.name, question=by_rules.question, model=model)
         answer = replace(
@@ -205,10 +205,15 @@ class ModelAuthor:
 
 def _build_failed_answer(by_rules: Advice, answer: Advice, reason: str) -> Advice:
     """Keep the written text as a failed answer; without any text, return the answer of the rules."""
-    spent = {"tokens_in": answer.tokens_in, "tokens_out": answer.tokens_out, "cost_usd": answer.cost_usd}
     if answer.text.strip():
         return replace(answer, status=DiagnosisStatus.FAILED, error=reason)
-    return replace(by_rules, note=f"answered by rules: {reason}", **spent)
+    return replace(
+        by_rules,
+        note=f"answered by rules: {reason}",
+        tokens_in=answer.tokens_in,
+        tokens_out=answer.tokens_out,
+        cost_usd=answer.cost_usd,
+    )
 
 
 def _build_finished_answer(

@@ -8,11 +8,11 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import replace
 
 from console.boundary import caps, text_file
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
-from console.model.text import find_nearest, format_utc_date
+from console.util.formatting import find_nearest, format_utc_date
+from console.util.structs import replace
 
 WORD_PERIOD_S = 0.02  # a word
 

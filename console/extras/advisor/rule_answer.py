@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 
-from msgspec.structs import replace
-
 from console.model.diagnosis import RULES_AUTHOR, Advice, DiagnosisStatus
-from console.model.text import clean_block, clean_line
+from console.util.safe_output import clean_block, clean_line
+from console.util.structs import replace
 
 from .example_index import split_words
 from .fact import AdviceRequest, Fact
@@ -90,13 +89,13 @@ def build_answer(
         f", which leave out sections that need judgement ({', '.join(omitted_sections)})" if omitted_sections else ""
     )
     return Advice(
-        question,
-        mode.name,
-        RULES_AUTHOR,
-        DiagnosisStatus.DONE,
-        clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
-        tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
-        remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
+        question=question,
+        mode=mode.name,
+        author=RULES_AUTHOR,
+        status=DiagnosisStatus.DONE,
+        text=clean_block("\n\n".join(t for t in texts if t) or NO_ANSWER, MAX_TEXT_LENGTH),
+        sources=tuple(dict.fromkeys(clean_line(f.source, 200) for f in every)),
+        proposals=remove_duplicates(p for f in every for p in f.proposals if is_possible(p.line, request.cluster_view)),
         note=f"answered by rules{omission_text}; with ANTHROPIC_API_KEY a model {mode.adds}",
     )
 

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from contextlib import aclosing
 
-from msgspec.structs import replace
 from textual import on
 from textual.app import ComposeResult
 from textual.worker import Worker
 
 from console.model.diagnosis import Advice, DiagnosisStatus
-from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.messages import CommandEntered
@@ -18,6 +16,8 @@ from console.ui.screens.base import ConsoleScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.util.formatting import pluralize
+from console.util.structs import replace
 
 from .prompts import translate_question
 

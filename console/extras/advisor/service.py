@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
 from console.diagnose.llm.prompt import Looker
 from console.extras.advisor.advisor import Advisor
 from console.extras.advisor.fact import FactSources
@@ -16,6 +14,7 @@ from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings, get_state_dir
 from console.storage import Database
+from console.util.structs import replace
 
 from .advisor import Conversations
 

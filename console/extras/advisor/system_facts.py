@@ -11,11 +11,13 @@ from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
 from console.model.cluster_parts import build_faults_title, describe_parts
 from console.model.component import natural_sort_key
-from console.model.data_folder import refuse_link
 from console.model.experiment import Experiment
-from console.model.text import escape_markdown_cell, format_utc, redact_known_secrets
 from console.model.view import View
 from console.settings import NO_APPLICATION
+from console.util.data_folder import refuse_link
+from console.util.formatting import format_utc
+from console.util.safe_output import escape_markdown_cell
+from console.util.secrets import redact_known_secrets
 
 from .fact import AdviceRequest, Fact, format_live_source
 

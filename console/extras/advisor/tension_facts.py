@@ -15,12 +15,12 @@ import msgspec
 
 from console.boundary import caps, text_file, toml_text
 from console.model.fault_catalogue import FAULTS
-from console.model.text import pluralize
 from console.settings import get_state_dir, load_settings
 from console.storage import StorageError
 from console.storage.advice import count_days_above, count_model_answers, read_cost_today
 from console.storage.audit_rows import list_counts
 from console.storage.fault_times import StepTimes, count_used_kinds, list_step_times
+from console.util.formatting import pluralize
 
 from .fact import AdviceRequest, Fact
 

@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterable
 
 from msgspec import Struct
-from msgspec.structs import replace
 
-from console.model.text import describe_not_found, find_nearest
 from console.model.view import View
+from console.util.formatting import describe_not_found, find_nearest
+from console.util.structs import replace
 
 from .example_index import MANUAL_TOPIC, Match, load_index
 from .fact import AdviceRequest

@@ -10,9 +10,9 @@ from pathlib import Path
 from msgspec import Struct
 
 from console.boundary import caps, toml_text
-from console.model.text import clean_line
 from console.model.view import View
 from console.model.vocabulary import FaultWord
+from console.util.safe_output import clean_line
 
 MAX_QUESTION_LENGTH = 2000  # characters
 WORD_GROUPS_FILE = Path(__file__).parent / "word_groups.toml"

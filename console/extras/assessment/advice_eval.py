@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.extras.advisor import rule_answer
 from console.extras.advisor.advisor import Advisor, Conversations
@@ -23,6 +22,7 @@ from console.settings import Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
 from console.ui.host import BLANK_VIEW
+from console.util.structs import replace
 
 from .asked_world import Moment, build_ground, simulate_world
 from .question_file import AskedWorld, KnownQuestion
@@ -75,12 +75,12 @@ def score_answer(
     if made_up:
         wrong.append(f"made up: {', '.join(made_up)}")
     return ScoredAnswer(
-        world.name,
-        known_question.asks or f"@{known_question.mode}",
-        known_question.mode,
-        answer.author,
-        tuple(wrong),
-        answer.text,
+        world=world.name,
+        asks=known_question.asks or f"@{known_question.mode}",
+        mode=known_question.mode,
+        author=answer.author,
+        wrong=tuple(wrong),
+        text=answer.text,
     )
 
 

@@ -8,16 +8,15 @@ from collections.abc import Mapping
 from random import Random
 
 from msgspec import Struct, to_builtins
-from msgspec.structs import replace
 
 from console.demo.tape.virtual_session import get_world_lab, open_virtual_session, run_in_virtual_time
 from console.experiments import library
 from console.experiments.parser import read_document
 from console.experiments.validation import check_experiment
 from console.extras.advisor.fact import FactSources
-from console.model.component_health import list_serving_stores
 from console.model.experiment import Experiment, MeasuredLoad, Run, Status
 from console.model.fault import InjectionRequest, Outcome, Refusal
+from console.model.health.component_health import list_serving_stores
 from console.model.ticket import TicketAct
 from console.model.view import View
 from console.session.run_reports import Reports
@@ -25,6 +24,7 @@ from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.storage import Database, runs, tickets
+from console.util.structs import replace
 
 from .question_file import AskedWorld, PastRun, PastTicket
 
@@ -95,16 +95,16 @@ async def _add_ticket(db: Database, past: PastTicket) -> None:
         "narrative": f"{past.fault} was seen.",
     }
     snapshot = tickets.IncidentSnapshot(
-        ASSESSMENT_LAB,
-        "tikvlab",
-        "SIMULATED",
-        past.component,
-        past.fault,
-        "critical",
-        began,
-        began + 1,
-        ("seen",),
-        diagnosis,
+        lab=ASSESSMENT_LAB,
+        project="tikvlab",
+        mode="SIMULATED",
+        component=past.component,
+        symptom=past.fault,
+        severity="critical",
+        began_wall=began,
+        now_wall=began + 1,
+        evidence=("seen",),
+        diagnosis=diagnosis,
     )
     name = await tickets.record_incident(db, "assessment", snapshot)
     if past.note:
@@ -117,9 +117,25 @@ async def _add_run(db: Database, past: PastRun) -> None:
     experiment = check_experiment(read_document(path)) if path is not None else None
     assert isinstance(experiment, Experiment), past.experiment
     began = time.time() - past.days_ago * DAY_S
-    loads = [to_builtins(MeasuredLoad("peak", None, None, past.peak, 1.0, 0.0))] if past.peak is not None else []
+    loads = (
+        [
+            to_builtins(
+                MeasuredLoad("peak", percent=None, offered=None, reached=past.peak, latency_ms=1.0, errors_percent=0.0)
+            )
+        ]
+        if past.peak is not None
+        else []
+    )
     name = time.strftime(f"%Y%m%dT%H%M%SZ-{past.experiment}", time.gmtime(began))
     result = Run(
-        name, experiment, Status(past.status), Outcome.COMPLETE, past.why, "tikvlab", "SIMULATED", began, began + 90
+        id=name,
+        experiment=experiment,
+        status=Status(past.status),
+        rollback=Outcome.COMPLETE,
+        why=past.why,
+        project="tikvlab",
+        mode="SIMULATED",
+        began_wall=began,
+        ended_wall=began + 90,
     )
     await runs.add_run(db, result, "", {"chaos-console": {"loads": loads}}, past.why)

@@ -22,10 +22,10 @@ from console.cli.completion import FAILURE_MODE, FAILURE_MODE_OR_ALL
 from console.extras.assessment.question_file import HELD_OUT_GROUP, load_worlds
 from console.model.exit_codes import ExitCode
 from console.model.listed_rows import TrialOutcome
-from console.model.text import find_nearest
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import trials
+from console.util.formatting import find_nearest
 
 if TYPE_CHECKING:
     from console.extras.assessment.trial import TrialVerdict

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 
 from console.boundary import caps, toml_text
+from console.util.structs import replace
 
 QUESTION_FOLDER = Path(__file__).parent / "questions"
 EVERYDAY_GROUP = "everyday"
@@ -94,6 +95,6 @@ def load_worlds(group: str = "") -> tuple[AskedWorld, ...]:
 
 def _read_world(path: Path) -> AskedWorld:
     try:
-        return msgspec.structs.replace(toml_text.read_as(path, caps.SETTINGS_FILE, AskedWorld), name=path.stem)
+        return replace(toml_text.read_as(path, caps.SETTINGS_FILE, AskedWorld), name=path.stem)
     except (OSError, ValueError) as error:
         raise QuestionFileError(f"{path.name}: {error}") from error

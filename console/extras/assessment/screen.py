@@ -8,13 +8,13 @@ from textual.message import Message
 
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc_minute
 from console.ui.keys import Where, build_bindings
 from console.ui.screens.kinds import LoadedScreen
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import format_utc_minute
 
 OUTCOME_GLYPHS: dict[TrialOutcome, tuple[str, str]] = {
     TrialOutcome.DEFENDED: ("■", "ok"),
@@ -23,12 +23,12 @@ OUTCOME_GLYPHS: dict[TrialOutcome, tuple[str, str]] = {
     TrialOutcome.UNTESTED: ("·", "faint"),
 }
 TRIAL_COLUMNS = (
-    Column("no", "NO", 2, 60, right=True),
-    Column("result", "RESULT", 15, 100),
-    Column("name", "FAILURE MODE", 42, 95),
-    Column("critical", "", 8, 50),
-    Column("trend", "HISTORY", 11, 70),
-    Column("at", "TRIED (UTC)", 16, 40),
+    Column("no", "NO", width=2, keep=60, right=True),
+    Column("result", "RESULT", width=15, keep=100),
+    Column("name", "FAILURE MODE", width=42, keep=95),
+    Column("critical", "", width=8, keep=50),
+    Column("trend", "HISTORY", width=11, keep=70),
+    Column("at", "TRIED (UTC)", width=16, keep=40),
 )
 
 

@@ -10,11 +10,11 @@ from console.diagnose.signatures import load_signatures
 from console.model.diagnosis import SEVERITIES
 from console.model.listed_rows import TrialEntry, TrialOutcome
 from console.model.session_api import UnavailableError
-from console.model.text import clean_line
 from console.session.lookups import StartTask
 from console.sim.scenarios import Scenario, ScenarioError, load_scenarios
 from console.sim.scenarios.scenario import ATTACK_FAMILY
 from console.storage import Database, StorageError, trials
+from console.util.safe_output import clean_line
 
 MAX_RESULTS = 12  # results shown for each mode
 TRIAL_COMMAND = ("nice", sys.executable, "-P", "-m", "console", "catalogue", "run")

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from msgspec.structs import replace
-
 from console.boundary.shapes import read_list
 from console.model.component import Role
 from console.model.fault_catalogue.resource import DISK_RATE_TIMES_DELAY
-from console.model.quantity import parse_quantity
 from console.model.vocabulary import FaultWord
+from console.util.quantity import parse_quantity
+from console.util.structs import replace
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault, can_repeat_kill
 from .foreign_fields import CHOOSE_NAMESPACE, IN_TURN, RUNS_ONCE, FieldLedger, ForeignFields
@@ -96,7 +95,16 @@ def add_chaos(
         spec.report("duration", f"a deadline ends the fault after {deadline_s:g} s, not {duration_s:g} s")
     duration_s = min(filter(None, (deadline_s, duration_s)), default=None)
     times = int((duration_s or 0) // every_s) if every_s else 1
-    convert(ForeignFault(conversion, spec, read_choice(spec), duration_s, every_s, times))
+    convert(
+        ForeignFault(
+            conversion=conversion,
+            fields=spec,
+            choice=read_choice(spec),
+            duration_s=duration_s,
+            every_s=every_s,
+            times=times,
+        )
+    )
     return duration_s
 
 

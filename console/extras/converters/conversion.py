@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.experiments.validation import EXTENSION_NAME, build_action
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault_catalogue import FAULTS
-from console.model.text import clean_line, pluralize
 from console.model.vocabulary import FaultWord
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .foreign_fields import ForeignFields
 from .target_choice import TargetChoice, choose_selector
@@ -79,7 +80,16 @@ class Conversion(Struct):
                     fields.report(fields.find_name(value), f"{explanation}; {nearest:g} instead")
         name = f"{kind}-{len(self.faults) + 1}"
         duration_s = max(1.0, min(MAX_DURATION_S, duration_s))
-        self.faults.append(ConvertedFault(name, str(kind), target, duration_s, allowed_params, self.pause_s))
+        self.faults.append(
+            ConvertedFault(
+                name=name,
+                kind=str(kind),
+                target=target,
+                duration_s=duration_s,
+                params=allowed_params,
+                pause_s=self.pause_s,
+            )
+        )
         self.pause_s = 0.0
 
     def build_experiment(self, tool: str) -> dict[str, Any]:

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from console.boundary.shapes import read_list, read_mapping
 from console.experiments.parser import FileDocument
-from console.model.quantity import parse_quantity
-from console.model.text import clean_line, clean_structure
+from console.util.quantity import parse_quantity
+from console.util.safe_output import clean_line, clean_structure
 
 NO_COUNTERPART = "it has no counterpart here and is left out"
 IN_TURN = "only one target may have a fault at a time, so these run one after the other"

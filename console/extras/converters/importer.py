@@ -23,7 +23,7 @@ from console.experiments.parser import (
 )
 from console.experiments.validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 from console.model.experiment import MAX_DURATION_S
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .chaos_mesh import convert_chaos_mesh
 from .conversion import Conversion

@@ -6,10 +6,9 @@ import math
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from msgspec.structs import replace
-
 from console.model.fault_catalogue.process import STOP_GRACE_S
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 from .conversion import DEFAULT_DURATION_S, LIST_OF_FAULTS, Conversion, ForeignFault
 from .foreign_fields import RUNS_ONCE, FieldPlace, ForeignFields

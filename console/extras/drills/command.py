@@ -40,12 +40,12 @@ from console.extras.drills.other_terminal import (
 from console.model.exit_codes import ExitCode
 from console.model.session_api import SessionApi
 from console.model.session_events import Noted
-from console.model.text import format_utc_minute
 from console.model.view import DrillEntry
 from console.storage import Database, StorageError
 from console.storage.audit import read_login
 from console.storage.drill_attempts import PASSING_POINTS, Attempt, add_attempt, delete_attempts, list_attempts
 from console.storage.fault_times import end_drill_tickets
+from console.util.formatting import format_utc_minute
 
 from .drill_score import DrillAnswer
 
@@ -101,7 +101,17 @@ async def _save_attempt(db: Database, drill: Drill, seed: int, score: Score, ans
     with suppress(StorageError):  # the drill is finished even if it cannot be stored
         user = read_login()["user"]
         await add_attempt(
-            db, Attempt(user, drill.name, drill.level, seed, score.points, answer.hints, answer.after, answer_text)
+            db,
+            Attempt(
+                who=user,
+                drill=drill.name,
+                level=drill.level,
+                seed=seed,
+                points=score.points,
+                hints=answer.hints,
+                seconds=answer.after,
+                answer=answer_text,
+            ),
         )
 
 

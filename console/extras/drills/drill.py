@@ -10,6 +10,7 @@ import msgspec
 
 from console.boundary import caps, toml_text
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 DRILL_FOLDER = Path(__file__).parent / "files"
 LEVEL_NAMES = {1: "beginner", 2: "operator", 3: "expert", 4: "master"}
@@ -83,7 +84,7 @@ def read_drill(path: Path) -> Drill:
     ):
         if not ok:
             raise DrillFileError(f"{path}: {reason}")
-    return msgspec.structs.replace(drill, name=path.stem.partition("-")[2])
+    return replace(drill, name=path.stem.partition("-")[2])
 
 
 @cache

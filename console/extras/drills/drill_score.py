@@ -7,15 +7,16 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from console.model.cluster_level import is_console_delayed, is_load_stalled
-from console.model.component_health import list_failing
 from console.model.correct_diagnosis import is_correct_diagnosis
 from console.model.fault import Injection
+from console.model.health.cluster_level import is_console_delayed, is_load_stalled
+from console.model.health.component_health import list_failing
 from console.model.measures import MEASURES_BY_NAME, measure_baseline_ops
-from console.model.text import clean_line, find_nearest
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.storage.drill_attempts import PASSING_POINTS
+from console.util.formatting import find_nearest
+from console.util.safe_output import clean_line
 
 from .drill import NO_FAULT, Drill, DrillTask
 

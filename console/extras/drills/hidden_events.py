@@ -9,10 +9,10 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from console.model.text import describe_not_found
 from console.sim.evaluate.staged_changes import Undo
 from console.sim.evaluate.staged_faults import ACT_BY_NAME, choose_targets
 from console.sim.physics.world import World
+from console.util.formatting import describe_not_found
 
 from .drill import NO_FAULT, Drill
 

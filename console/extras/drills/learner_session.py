@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from msgspec import structs
-from msgspec.structs import replace
-
 from console.model.observation import DOCKER
 from console.model.session_api import AdvisorApi, Demo, Live, LookupsApi, SessionApi, Transport, TrialsApi
 from console.model.view import View
@@ -15,6 +12,7 @@ from console.session.lookups import AuditReader, Lookups
 from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.session.timeline import WORDING_BY_ACTION
+from console.util.structs import replace
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -33,11 +31,11 @@ def _remove_engine_details(view: View) -> View:
     it.
     """
     instances = {
-        name: structs.replace(c, state="running" if c.state == "paused" else c.state, networks=None)
+        name: replace(c, state="running" if c.state == "paused" else c.state, networks=None)
         for name, c in view.cluster.instances.items()
     }
     events = tuple(e for e in view.timeline if not (e.source == DOCKER and any(w in e.text for w in _REVEALING_WORDS)))
-    return replace(view, cluster=structs.replace(view.cluster, instances=instances), timeline=events)
+    return replace(view, cluster=replace(view.cluster, instances=instances), timeline=events)
 
 
 class _LearnerLookups:

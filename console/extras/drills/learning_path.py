@@ -10,10 +10,11 @@ from pathlib import Path
 from msgspec import Struct
 
 from console.extras.synthesis import checksums
-from console.model.data_folder import make_private_folder, refuse_link
-from console.model.text import escape_markdown, format_table_head, format_utc, format_utc_date
 from console.storage import Database
 from console.storage.drill_attempts import PASSING_POINTS, REPEAT_AFTER_S, Attempt, list_repeats
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.formatting import format_table_head, format_utc, format_utc_date
+from console.util.safe_output import escape_markdown
 
 from .drill import LEVEL_NAMES, Drill
 
@@ -140,12 +141,12 @@ def list_learners(attempts: Sequence[Attempt], drills: dict[str, Drill]) -> list
         mean = sum(a.points for a in own_attempts) / len(own_attempts)
         rows.append(
             Learner(
-                learner,
-                len(own_attempts),
-                len(passed),
-                list_finished_levels(own_attempts, drills),
-                mean,
-                _measure_retention(own_attempts),
+                who=learner,
+                tries=len(own_attempts),
+                passed=len(passed),
+                levels=list_finished_levels(own_attempts, drills),
+                mean=mean,
+                kept=_measure_retention(own_attempts),
             )
         )
     return sorted(rows, key=lambda r: (-r.passed, -r.mean, r.who))

@@ -8,12 +8,12 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
-from msgspec.structs import replace
 
-from console.model.cluster_level import Level, is_console_delayed
 from console.model.fault import InjectionRequest
+from console.model.health.cluster_level import Level, is_console_delayed
 from console.model.platform import PlatformError
 from console.model.view import ANSWER_FIELDS, Chapter, DrillSheet
+from console.util.structs import replace
 
 from . import drill_score
 from .drill import LEVEL_NAMES

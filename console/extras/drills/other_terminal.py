@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from console.boundary import caps, text_file
-from console.model.data_folder import make_private_folder
 from console.model.view import DrillSheet
+from console.util.data_folder import make_private_folder
 
 if TYPE_CHECKING:
     from .lesson import Lesson

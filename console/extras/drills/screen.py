@@ -12,7 +12,6 @@ from textual.message import Message
 from textual.reactive import reactive
 
 from console.model.component import natural_sort_key
-from console.model.text import pluralize
 from console.model.view import DrillEntry, View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_clock
@@ -25,6 +24,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.util.formatting import pluralize
 
 
 @dataclass(eq=False)
@@ -82,10 +82,10 @@ NO_DRILL = (
     "which reverts its faults, and opens the drill."
 )
 DRILL_COLUMNS = (
-    Column("title", "DRILL", 30, 100),
-    Column("level", "LEVEL", 12, 90),
-    Column("best", "BEST", 5, 80, right=True),
-    Column("name", "NAME", 14, 70),
+    Column("title", "DRILL", width=30, keep=100),
+    Column("level", "LEVEL", width=12, keep=90),
+    Column("best", "BEST", width=5, keep=80, right=True),
+    Column("name", "NAME", width=14, keep=70),
 )
 SUBMIT_KEY = "give"
 LITTLE_TIME_S = 60.0

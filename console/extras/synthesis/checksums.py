@@ -10,8 +10,8 @@ import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from console.model.text import clean_line
 from console.storage import Database, audit
+from console.util.safe_output import clean_line
 
 SUMS_FILE = "SHA256SUMS"
 AUDIT_ACTION = "notarised"

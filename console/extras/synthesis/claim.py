@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 MAX_STATEMENTS = 2000
 MAX_LINE_LENGTH = 50_000  # characters; a paragraph may be one line

@@ -18,9 +18,10 @@ from console.extras.synthesis.decision_record import NotDrawnError
 from console.extras.synthesis.local_models import LocalModelError, LocalModels
 from console.extras.synthesis.steps import SynthesisInput, choose_session_name
 from console.model.exit_codes import ExitCode
-from console.model.text import clean_line, pluralize
 from console.settings import load_settings
 from console.storage import Database, runs
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
 
 from .steps import SessionFiles, check_session_name
 
@@ -204,7 +205,7 @@ async def _write_files(
     db: Database, step: str, files: SessionFiles, material: SynthesisInput, findings: TextFindings | None
 ) -> dict[str, Any]:
     """Write a step's files; without `findings`, from the earlier step's. Raises OSError, ValueError, StorageError."""
-    from console.model.own_process import describe_operator
+    from console.util.own_process import describe_operator
 
     writes_all = step == "all"
     notes = list[str]()

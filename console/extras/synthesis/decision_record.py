@@ -11,8 +11,8 @@ from typing import Literal
 import msgspec
 import yaml
 
-from console.model.text import clean_line
 from console.storage.runs import StoredRun
+from console.util.safe_output import clean_line
 
 from .claim import Contradiction, Statement
 

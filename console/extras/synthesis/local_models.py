@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 MAX_TOKENS = 128  # of one sentence, or of a pair
 SENTENCES_PER_BATCH = 16
@@ -110,7 +110,7 @@ def _load_model(path: Path, model_class: str) -> tuple[Any, Any]:
     options = {"local_files_only": True, "trust_remote_code": False}
     try:
         model = getattr(transformers, model_class).from_pretrained(path, use_safetensors=True, **options)
-        return transformers.AutoTokenizer.from_pretrained(path, **options), model.requires_grad_(False)
+        return transformers.AutoTokenizer.from_pretrained(path, **options), model.requires_grad_(requires_grad=False)
     except Exception as error:  # the parsers of damaged files raise plain `Exception`
         raise LocalModelError(
             f"the model in {path} cannot be loaded ({_describe_error(error)}); download it again"

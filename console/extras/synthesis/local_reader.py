@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import Protocol
 
-from msgspec.structs import replace
+from console.util.structs import replace
 
 from . import text_claims
 from .claim import MAX_STATEMENTS, Contradiction, Statement

@@ -14,7 +14,8 @@ import msgspec
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.diagnose.llm.prompt import fence_text
-from console.model.text import clean_line, redact_secrets
+from console.util.safe_output import clean_line
+from console.util.secrets import redact_secrets
 
 from .claim import Contradiction, Statement
 from .text_claims import MAX_FOUND

@@ -209,12 +209,12 @@ def load_lexicon() -> Lexicon:
             for term in list_terms(line):
                 ends.setdefault(term, {})[scale] = line == lines[0]
     return Lexicon(
-        frozenset(list_terms(data["negations"])),
-        frozenset([*list_terms(data["fillers"]), *list_unit_words()]),
-        {term: terms[0] for terms in map(list_terms, data["synonyms"]) for term in terms},
-        [frozenset(list_terms(line)) for line in data["contrasts"]],
-        [frozenset(list_terms(line)) for line in data["choices"]],
-        ends,
+        negations=frozenset(list_terms(data["negations"])),
+        fillers=frozenset([*list_terms(data["fillers"]), *list_unit_words()]),
+        synonyms={term: terms[0] for terms in map(list_terms, data["synonyms"]) for term in terms},
+        contrasts=[frozenset(list_terms(line)) for line in data["contrasts"]],
+        choices=[frozenset(list_terms(line)) for line in data["choices"]],
+        ends=ends,
     )
 
 

@@ -15,17 +15,13 @@ import msgspec
 from msgspec import Struct, to_builtins
 
 from console.boundary import caps, text_file, yaml_text
-from console.model.data_folder import make_private_folder, refuse_link
-from console.model.text import (
-    clean_line,
-    escape_markdown_cell,
-    format_table_head,
-    format_utc_date,
-    redact_secrets,
-)
 from console.storage import Database
 from console.storage.audit_rows import CONTRADICTIONS_FOUND, CONTRADICTIONS_SETTLED
 from console.storage.runs import StoredRun
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.formatting import format_table_head, format_utc_date
+from console.util.safe_output import clean_line, escape_markdown_cell
+from console.util.secrets import redact_secrets
 
 from . import checksums, run_claims, text_claims
 from . import decision_record as cognitive_map

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations, pairwise
 
-from msgspec.structs import replace
+from console.util.structs import replace
 
 from .claim import Claim, Contradiction, Statement
 from .statement_meaning import EXACT_KINDS, Meaning, Words, load_lexicon, read_meaning

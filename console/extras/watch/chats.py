@@ -16,7 +16,6 @@ from console.boundary.secret_reference import resolve_secret
 from console.extras.advisor.prompts import DEFAULT_MODE, RESOLVE_PREFIX, TENSION_MODE, load_modes, translate_question
 from console.extras.advisor.tension_facts import load_tensions
 from console.model.diagnosis import Advice
-from console.model.own_process import describe_operator
 from console.model.view import View
 from console.session.live import Session
 from console.session.offline_revert import list_injections, revert_labs
@@ -25,6 +24,7 @@ from console.storage import StorageError
 from console.storage.audit import AuditTrail
 from console.storage.database import open_database
 from console.storage.watch_log import CHAT_SERVICE, ResponseTime, record_answer_time
+from console.util.own_process import describe_operator
 
 from .chat.context import ChatAdvisorApi, ChatContext, ChatRequest, LateAnswers
 from .chat.discord import Discord
@@ -78,7 +78,7 @@ class KillSwitch:
     async def list_injected(self) -> Sequence[str]:
         """List the faults that may still be in a cluster."""
         try:
-            return [f"{i.kind} on {i.component}" for i in await list_injections(False)]
+            return [f"{i.kind} on {i.component}" for i in await list_injections(everything=False)]
         except StorageError as error:
             return [f"not known: {error}"]
 
@@ -129,12 +129,12 @@ def build_chat_context(
         session.start_task(f"answer time {uuid.uuid4()}", store_answer_time(seconds))  # one task runs for each name
 
     return ChatContext(
-        session,
-        KillSwitch(),
-        read_figures,
-        record_request,
-        settings.discord.invitation_url,
-        advisor,
+        session=session,
+        actions=KillSwitch(),
+        read_figures=read_figures,
+        record_request=record_request,
+        invitation=settings.discord.invitation_url,
+        advisor=advisor,
         record_answer_time=start_storing,
     )
 

@@ -27,9 +27,10 @@ from console.extras.watch.chat.discord import build_registration
 from console.extras.watch.chat.slash_commands import build_commands
 from console.extras.watch.scheduled_jobs import list_jobs
 from console.model.exit_codes import ExitCode
-from console.model.text import clean_line, format_utc_minute, pluralize
 from console.session.options import Options
 from console.settings import Settings
+from console.util.formatting import format_utc_minute, pluralize
+from console.util.safe_output import clean_line
 
 
 @click.command("schedule")
@@ -204,7 +205,16 @@ def send_test(route: str) -> int:
 
     settings_route = find_route(route)
     text = "This is a test of Chaos Console; nothing has happened."
-    alert = Alert(f"test/{int(time.time())}", Phase.BEGAN, "info", "test", "", "test: alerts arrive", text, time.time())
+    alert = Alert(
+        key=f"test/{int(time.time())}",
+        phase=Phase.BEGAN,
+        severity="info",
+        fault="test",
+        component="",
+        title="test: alerts arrive",
+        text=text,
+        at=time.time(),
+    )
     try:
         deliver_alert(resolve_address(settings_route), alert)
     except (DeliveryError, RouteError) as error:

@@ -19,10 +19,10 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 
 from console.boundary import caps
 from console.boundary.signed_request import ForbiddenError, Reply
-from console.model.text import clean_line
 from console.storage import StorageError, audit
 from console.storage.audit_rows import FORGED_ACTION
 from console.storage.database import open_database
+from console.util.safe_output import clean_line
 
 from .figures import MetricsCollector
 

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from console.model.cluster_level import Level
 from console.model.component import SERVER_ROLES
-from console.model.component_health import evaluate_components
 from console.model.diagnosis import SEVERITIES
+from console.model.health.cluster_level import Level
+from console.model.health.component_health import evaluate_components
 from console.model.session_events import (
     DiagnosisDone,
     FaultRemoved,

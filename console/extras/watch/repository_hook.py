@@ -11,12 +11,12 @@ from pathlib import Path
 
 from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.boundary.web_api import ApiError
-from console.model.own_process import describe_operator
 from console.model.session_events import REPOSITORY_SOURCE, RepositoryEvent
-from console.model.text import clean_line
 from console.settings import GitHubSettings
 from console.storage import StorageError, audit, watch_news
 from console.storage.database import open_database
+from console.util.own_process import describe_operator
+from console.util.safe_output import clean_line
 
 from .alerts.alert import Alert, Phase
 from .github.pull_review import PullRequest, review_pull_request
@@ -76,4 +76,14 @@ def _build_alert(name: str, event: RepositoryEvent) -> Alert:
     title = clean_line(event.summary, 200)
     text = event.url or event.text
     key = f"{REPOSITORY_SOURCE}/{name[:16]}"
-    return Alert(key, Phase.BEGAN, severity, event.kind, event.repository, title, text, time.time(), REPOSITORY_SOURCE)
+    return Alert(
+        key=key,
+        phase=Phase.BEGAN,
+        severity=severity,
+        fault=event.kind,
+        component=event.repository,
+        title=title,
+        text=text,
+        at=time.time(),
+        source=REPOSITORY_SOURCE,
+    )

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from console.boundary import caps
-from console.model.cluster_level import Level
+from console.model.health.cluster_level import Level
 from console.model.platform import PlatformError
 from console.session.live import Session
 from console.settings import ScheduleSettings, Settings
@@ -185,5 +185,14 @@ class Watch:
             return
         routes = self._settings.alerts
         router = self.router
-        work = Escalation(db, tickets.lab, tickets.who, routes, router, self._register, clock.wall, self._list_injected)
+        work = Escalation(
+            db=db,
+            lab=tickets.lab,
+            actor=tickets.who,
+            routes=routes,
+            router=router,
+            register=self._register,
+            wall=clock.wall,
+            list_injected_faults=self._list_injected,
+        )
         self._session.start_task("escalation", work.run())

@@ -77,8 +77,8 @@ class _ControlPlaneFault(FaultKind[Lab, UndoT]):
     async def check_availability(self, lab: Lab) -> Availability:
         reachable = [c for c in await lab.list_reachable() if c.role is Role.PD and c.build_url(PD_PORT)]
         if reachable:
-            return Availability(True)
-        return Availability(False, "no PD member publishes its port 2379 where this console can reach it")
+            return Availability(ok=True)
+        return Availability(ok=False, reason="no PD member publishes its port 2379 where this console can reach it")
 
 
 class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
@@ -117,7 +117,7 @@ class LeaderTransfer(_ControlPlaneFault[TransferUndo]):
         try:
             leader = await pd_admin.find_leader(lab)
         except PlatformError as error:
-            return [Check(False, str(error), final=False)]
+            return [Check(ok=False, message=str(error), final=False)]
         return [Check(leader == undo["from"], f"{leader} leads PD", final=leader == undo["from"])]
 
     def describe_revert(self, undo: TransferUndo) -> str:

@@ -24,9 +24,9 @@ from console.faults.store_status import (
 from console.model.component import Role
 from console.model.fault import Injection
 from console.model.platform import PlatformError
-from console.model.quantity import parse_quantity
-from console.model.text import pluralize
 from console.observe.instance_facts import InstanceFacts
+from console.util.formatting import pluralize
+from console.util.quantity import parse_quantity
 
 from . import admin as pd_admin
 

@@ -57,14 +57,14 @@ class _PlacementFault(FaultKind[Lab, UndoT]):
 
     async def check_availability(self, lab: Lab) -> Availability:
         if not any(c.role is Role.PD and c.build_url(PD_PORT) for c in await lab.list_reachable()):
-            return Availability(False, "no PD member publishes its port 2379 where this console can reach it")
+            return Availability(ok=False, reason="no PD member publishes its port 2379 where this console can reach it")
         try:
             replication = await pd_admin.request_pd(lab, "GET", "/config/replicate")
         except PlatformError as error:
-            return Availability(False, str(error))
+            return Availability(ok=False, reason=str(error))
         if isinstance(replication, dict) and str(replication.get("enable-placement-rules")).lower() != "true":
-            return Availability(False, "PD's placement rules are switched off (enable-placement-rules)")
-        return Availability(True)
+            return Availability(ok=False, reason="PD's placement rules are switched off (enable-placement-rules)")
+        return Availability(ok=True)
 
 
 class PlacementConflict(_PlacementFault[RuleUndo]):

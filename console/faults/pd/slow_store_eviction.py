@@ -18,10 +18,10 @@ from typing import Any, Final
 from console.faults.kind import Check, SettingsUndo, Undo, finish_despite_cancel
 from console.faults.lab import Lab, read_loop_time
 from console.model.component import Role
-from console.model.finite_number import parse_int
-from console.model.health_problems import SLOW_SCORE, may_be_held
+from console.model.health.health_problems import SLOW_SCORE, may_be_held
 from console.model.platform import PlatformError
 from console.tikv.pd_responses import reduce_slow_stores
+from console.util.finite_number import parse_int
 
 from . import admin as pd_admin
 
@@ -59,11 +59,11 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
     try:
         config = await _read_config(lab)
     except PlatformError:  # PD may be away by another fault, which is no failure of this revert
-        return [Check(True, "PD did not tell whether it keeps leaders away from a slow store")]
+        return [Check(ok=True, message="PD did not tell whether it keeps leaders away from a slow store")]
     try:
         if config is None or _has_lost_settings(config, wanted_store):
             await _restore_scheduler(lab, wanted_store)
-            return [Check(True, f"{SCHEDULER} runs again with its settings")]
+            return [Check(ok=True, message=f"{SCHEDULER} runs again with its settings")]
         if _get_settings(config) != wanted_store:
             return []
         name = await _wait_for_releasable(lab, undo, config)
@@ -71,8 +71,8 @@ async def release_store(lab: Lab, undo: Undo) -> list[Check]:
             return []
         await finish_despite_cancel(_renew_scheduler(lab, wanted_store))
     except PlatformError as error:
-        return [Check(False, f"{SCHEDULER} may be missing or changed ({error}); revert again")]
-    return [Check(True, f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
+        return [Check(ok=False, message=f"{SCHEDULER} may be missing or changed ({error}); revert again")]
+    return [Check(ok=True, message=f"{SCHEDULER} has released {name}: leaders return once its slow score is below 80")]
 
 
 async def describe_eviction(lab: Lab, undo: Undo) -> str:

@@ -7,9 +7,9 @@ import re
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES
-from console.model.text import join_words
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient
+from console.util.formatting import join_words
 
 from .host import ProgressListener, ScratchHost
 from .record import ScratchRecord

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
-from console.model.data_folder import make_private_folder, refuse_link
 from console.model.platform import PlatformError
-from console.model.text import redact_secrets
 from console.settings import get_state_dir
+from console.util.data_folder import make_private_folder, refuse_link
+from console.util.secrets import redact_secrets
 
 from .host import ScratchHost
 from .lifecycle import get_host

@@ -95,7 +95,7 @@ class ScratchHost(ABC):
 
     async def check_full_folder(self) -> Availability:
         """Return whether `provide_full_folder` works here."""
-        return Availability(True)
+        return Availability(ok=True)
 
     @abstractmethod
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:

@@ -12,9 +12,9 @@ from typing import Any, ClassVar
 from console.model.fault import Availability
 from console.model.fault_catalogue import FAULTS
 from console.model.platform import PlatformError
-from console.model.text import join_words
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
+from console.util.formatting import join_words
 
 from ..kind import (
     NOT_IN_SCRATCH,
@@ -131,11 +131,13 @@ class DestructiveFault(FaultKind[Lab, DestructiveUndo]):
     async def verify(self, lab: Lab, undo: DestructiveUndo) -> list[Check]:
         record = _require_record(undo)
         if not _is_renewed(record, undo):
-            return [Check(False, "the lab has not been made anew", final=False)]
+            return [Check(ok=False, message="the lab has not been made anew", final=False)]
         servers = {c.service: c for c in await lab.list_instances() if c.running}
         if missing := [name for name in record.spec.server_names if name not in servers]:
-            return [Check(False, f"the fresh lab lacks {join_words(missing)}", final=False)]
-        fresh = Check(True, f"the lab is a fresh one, without the data of the old; {_describe_evidence(undo)}")
+            return [Check(ok=False, message=f"the fresh lab lacks {join_words(missing)}", final=False)]
+        fresh = Check(
+            ok=True, message=f"the lab is a fresh one, without the data of the old; {_describe_evidence(undo)}"
+        )
         return [fresh, *await check_running(lab, build_undo(servers[undo["service"]]))]
 
     def describe_revert(self, undo: DestructiveUndo) -> str:

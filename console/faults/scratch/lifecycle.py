@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.model.platform import PlatformError, list_platform_names
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
-from console.model.text import clean_line
 from console.tikv.pd_client import PdClient, use_fixed_members
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from ..lab import read_loop_time
 from ..platform import load_platform

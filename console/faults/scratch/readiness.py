@@ -6,13 +6,13 @@ from collections import Counter
 from collections.abc import Sequence
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_int
 from console.model.scratch import ScratchSpec
-from console.model.text import clean_line
 from console.model.ycsb_keys import find_split_keys
 from console.tikv.pd_client import PdClient
 from console.tikv.region_responses import is_learner
 from console.tikv.region_route import RegionRoute, parse_region
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
 
 REGIONS_PER_STORE = 2
 TYPICAL_RECORDS = 10_000  # a scratch lab has no workload yet when it is split

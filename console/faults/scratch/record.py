@@ -17,12 +17,12 @@ import msgspec
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
-from console.model.data_folder import make_private_folder, refuse_link
 from console.model.lab_sizing import DEFAULT_BUDGET, MemoryBudget
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.observe.supervised_source import run_meanwhile
 from console.settings import get_state_dir
+from console.util.data_folder import make_private_folder, refuse_link
 
 SCRATCH_FOLDER = "scratch"  # in the data folder
 NAME_PATTERN = re.compile(r"scratch-[0-9a-f]{6}")

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from console.boundary import caps
 from console.model.crash import CrashLog
-from console.model.text import clean_line
 from console.tikv.crash_log import find_crash_log, select_last_run
+from console.util.safe_output import clean_line
 
 MAX_REASON_LENGTH = 500
 SIGKILL_EXIT_CODE = 137

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.component_status import ComponentStatus
 from console.model.fault import Fault, Param, SameAs
+from console.model.health.component_status import ComponentStatus
 from console.model.vocabulary import FaultWord
 
 CONTROL_PLANE_FAULTS = (
@@ -48,7 +48,7 @@ CONTROL_PLANE_FAULTS = (
         signature="replicas move to and from this store very slowly; no other sign",
         help="PD moves replicas very slowly; on revert the rates go back to exactly what they were.",
         targets=(Role.STORE,),
-        params=(Param("rate", 0.1, 0.01, 1000, "peers/min", "for adding and for removing"),),
+        params=(Param("rate", default=0.1, low=0.01, high=1000, unit="peers/min", help="for adding and for removing"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("limited"),

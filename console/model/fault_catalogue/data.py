@@ -50,7 +50,9 @@ DATA_FAULTS = (
         signature="the store dies and starts again; alone it may panic, and a majority loses acknowledged writes",
         help=f"The store loses its power, and its disk the last seconds of synced writes. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
-        params=(Param("seconds", 5, 0, 30, "s", "of writes that are lost; 0: an honest disk"),),
+        params=(
+            Param("seconds", default=5, low=0, high=30, unit="s", help="of writes that are lost; 0: an honest disk"),
+        ),
         destroys_data=True,
         needs_scratch=True,
         same_as=SameAs(
@@ -84,7 +86,16 @@ DATA_FAULTS = (
         signature="the store dies and starts again, and ends itself when it reads the damage",
         help=f"The store is killed, and starts with a damaged file. {_ONLY_IN_SCRATCH}",
         targets=(Role.STORE,),
-        params=(Param("table", 0, 0, 1, "", "0: the newest file of Raft's log; 1: RocksDB's largest table"),),
+        params=(
+            Param(
+                "table",
+                default=0,
+                low=0,
+                high=1,
+                unit="",
+                help="0: the newest file of Raft's log; 1: RocksDB's largest table",
+            ),
+        ),
         failure_type="error",
         destroys_data=True,
         needs_scratch=True,

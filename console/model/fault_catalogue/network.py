@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.component_status import CUT_OFF, ComponentStatus, Links, LinkState
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
+from console.model.health.component_status import CUT_OFF, ComponentStatus, Links, LinkState
 from console.model.vocabulary import FaultWord
 
-_DIRECTION_PARAM = Param("direction", 2, 0, 2, "", "0 into the target, 1 out of it, 2 both")
+_DIRECTION_PARAM = Param("direction", default=2, low=0, high=2, unit="", help="0 into the target, 1 out of it, 2 both")
 
 NETWORK_FAULTS = (
     Fault(
@@ -37,7 +37,16 @@ NETWORK_FAULTS = (
         signature="status port fine and heartbeats fresh, while its leaders step down after 10-20 s",
         help="Raft messages to and from it are lost; PD and clients still reach it.",
         targets=STORE_OR_PD,
-        params=(Param("log_limit", 0, 0, 100_000, "entries", "shortens the other stores' Raft logs; 0: no change"),),
+        params=(
+            Param(
+                "log_limit",
+                default=0,
+                low=0,
+                high=100_000,
+                unit="entries",
+                help="shortens the other stores' Raft logs; 0: no change",
+            ),
+        ),
         failure_type="error",
         status=ComponentStatus("cut off", "from peers", Links.PEERS, LinkState.CUT),
     ),
@@ -59,7 +68,7 @@ NETWORK_FAULTS = (
         signature="two sides report each other as unreachable and reach everybody else",
         help="Its peers' packets pass in one direction only.",
         targets=STORE_OR_PD,
-        params=(Param("direction", 0, 0, 1, "", "0 nothing comes in, 1 nothing goes out"),),
+        params=(Param("direction", default=0, low=0, high=1, unit="", help="0 nothing comes in, 1 nothing goes out"),),
         failure_type="error",
         status=ComponentStatus("cut off", "one way", Links.PEERS, LinkState.CUT),
         also_diagnosed_as=FaultWord.ISOLATE_PEERS,  # a connection needs both directions
@@ -87,7 +96,10 @@ NETWORK_FAULTS = (
         signature="connect times in steps of 1 and 3 s, retransmits; throughput ragged and far down; nothing is down",
         help="A share of packets is lost; connections survive, but wait for retransmits.",
         targets=ANY_SERVER,
-        params=(Param("percent", 30, 1, 95, "%", "share of packets dropped"), _DIRECTION_PARAM),
+        params=(
+            Param("percent", default=30, low=1, high=95, unit="%", help="share of packets dropped"),
+            _DIRECTION_PARAM,
+        ),
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("lossy", "network", Links.ALL, LinkState.LOSSY),
@@ -100,8 +112,10 @@ NETWORK_FAULTS = (
         help="Packets leave late, with jitter; the delay ends with its helper container.",
         targets=ANY_SERVER,
         params=(
-            Param("delay", 50, 1, 2000, "ms", "added to every packet out"),
-            Param("jitter", 5, 0, 1000, "ms", "random variation of the delay, up to this much"),
+            Param("delay", default=50, low=1, high=2000, unit="ms", help="added to every packet out"),
+            Param(
+                "jitter", default=5, low=0, high=1000, unit="ms", help="random variation of the delay, up to this much"
+            ),
         ),
         failure_type="latency",
         removes_target=False,
@@ -115,8 +129,8 @@ NETWORK_FAULTS = (
         help="A share of packets overtakes the others.",
         targets=ANY_SERVER,
         params=(
-            Param("percent", 25, 1, 90, "%", "share that overtakes"),
-            Param("delay", 20, 1, 500, "ms", "delay of the others"),
+            Param("percent", default=25, low=1, high=90, unit="%", help="share that overtakes"),
+            Param("delay", default=20, low=1, high=500, unit="ms", help="delay of the others"),
         ),
         failure_type="latency",
         removes_target=False,
@@ -133,7 +147,7 @@ NETWORK_FAULTS = (
         signature="duplicate acknowledgements; throughput barely moves",
         help="A share of packets is sent twice.",
         targets=ANY_SERVER,
-        params=(Param("percent", 20, 1, 90, "%", "share sent twice"),),
+        params=(Param("percent", default=20, low=1, high=90, unit="%", help="share sent twice"),),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
@@ -150,7 +164,7 @@ NETWORK_FAULTS = (
         signature="looks like loss: what fails its checksum is dropped and sent again",
         help="A share of packets has a bit flipped.",
         targets=ANY_SERVER,
-        params=(Param("percent", 5, 0.1, 50, "%", "share corrupted"),),
+        params=(Param("percent", default=5, low=0.1, high=50, unit="%", help="share corrupted"),),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
@@ -166,7 +180,7 @@ NETWORK_FAULTS = (
         signature="bytes out flat at the cap; throughput lower and strikingly even",
         help="The target's link is throttled; a foreign root qdisc is refused, never replaced.",
         targets=ANY_SERVER,
-        params=(Param("rate", 1000, 32, 1_000_000, "kbit/s", "bytes out at most"),),
+        params=(Param("rate", default=1000, low=32, high=1_000_000, unit="kbit/s", help="bytes out at most"),),
         failure_type="latency",
         removes_target=False,
         status=ComponentStatus("throttled", "network", Links.ALL, LinkState.SLOW),
@@ -190,8 +204,8 @@ NETWORK_FAULTS = (
         help="The network comes and goes; this ends with the injection.",
         targets=ANY_SERVER,
         params=(
-            Param("on", 5, 1, 60, "s", "duration of each cut"),
-            Param("off", 5, 1, 60, "s", "time between two cuts"),
+            Param("on", default=5, low=1, high=60, unit="s", help="duration of each cut"),
+            Param("off", default=5, low=1, high=60, unit="s", help="time between two cuts"),
         ),
         failure_type="error",
         status=ComponentStatus("flapping", "network", Links.ALL, LinkState.LOSSY),

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.component_status import DEAD, FROZEN, ComponentStatus, build_down_status
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
+from console.model.health.component_status import DEAD, FROZEN, ComponentStatus, build_down_status
 from console.model.vocabulary import FaultWord
 
 STOP_GRACE_S = 30.0  # a real TiKV needs up to 25 s to stop in order
@@ -29,8 +29,15 @@ PROCESS_FAULTS = (
         help="The process shuts down in order; it is started again on revert.",
         targets=ANY_SERVER,
         params=(
-            Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),
-            Param("down_time", 0, 0, 600, "s", "until PD repairs a store's replicas; 0: no change"),
+            Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL"),
+            Param(
+                "down_time",
+                default=0,
+                low=0,
+                high=600,
+                unit="s",
+                help="until PD repairs a store's replicas; 0: no change",
+            ),
         ),
         ends_process=True,
         status=build_down_status("stopped"),
@@ -51,7 +58,7 @@ PROCESS_FAULTS = (
         signature="gone and back within seconds under a new start time; PD may never notice",
         help="The process is stopped and started once; there is nothing to revert.",
         targets=ANY_SERVER,
-        params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL"),),
+        params=(Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL"),),
         default_duration_s=60,
         momentary=True,
         ends_process=True,
@@ -65,8 +72,8 @@ PROCESS_FAULTS = (
         help="The process dies and comes back repeatedly; it is left dead at the end and started on revert.",
         targets=ANY_SERVER,
         params=(
-            Param("times", 4, 2, 20, "deaths", "how often it dies"),
-            Param("every", 4, 1, 30, "s", "from one death to the next"),
+            Param("times", default=4, low=2, high=20, unit="deaths", help="how often it dies"),
+            Param("every", default=4, low=1, high=30, unit="s", help="from one death to the next"),
         ),
         failure_type="crash",
         ends_process=True,
@@ -81,7 +88,11 @@ PROCESS_FAULTS = (
         "seconds of writes have the effect of hours. The revert restores their limit, starts the store, and counts the "
         "snapshots.",
         targets=(Role.STORE,),
-        params=(Param("log_limit", 20, 11, 100_000, "entries", "a leader's Raft log keeps so many"),),
+        params=(
+            Param(
+                "log_limit", default=20, low=11, high=100_000, unit="entries", help="a leader's Raft log keeps so many"
+            ),
+        ),
         default_duration_s=60,
         ends_process=True,
         status=ComponentStatus("far behind"),
@@ -109,7 +120,7 @@ COMPOSITE_FAULTS = (
         "The kill switch ends it after the one under way. "
         "A load generator that does not reconnect is started again.",
         targets=STORE_OR_PD,
-        params=(Param("grace", STOP_GRACE_S, 0, 60, "s", "time until SIGKILL, each"),),
+        params=(Param("grace", default=STOP_GRACE_S, low=0, high=60, unit="s", help="time until SIGKILL, each"),),
         one_by_one=True,
         default_duration_s=600,
         momentary=True,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.component_status import ComponentStatus
 from console.model.fault import ANY_SERVER, STORE_OR_PD, Fault, Param, SameAs
+from console.model.health.component_status import ComponentStatus
 from console.model.vocabulary import FaultWord
 
 MIN_FREE_MB = 2048  # space on a disk that a disk fill must leave free
@@ -21,7 +21,16 @@ RESOURCE_FAULTS = (
         help="The clock of one process is wrong. PD's timestamps never go back: if the clock of PD's leader was ahead, "
         "they stay ahead until real time has caught up.",
         targets=STORE_OR_PD,
-        params=(Param("offset", -600, -3600, 3600, "s", "how far it is off: -10m is behind, 30s ahead"),),
+        params=(
+            Param(
+                "offset",
+                default=-600,
+                low=-3600,
+                high=3600,
+                unit="s",
+                help="how far it is off: -10m is behind, 30s ahead",
+            ),
+        ),
         failure_type="error",
         removes_target=False,
         same_as=SameAs(
@@ -38,7 +47,7 @@ RESOURCE_FAULTS = (
         signature="throttling counters rise, CPU flat at the quota, throughput far down; nothing is down",
         help="The target gets little CPU time; it still answers, but late.",
         targets=ANY_SERVER,
-        params=(Param("percent", 10, 1, 400, "% of a core", "what it may use"),),
+        params=(Param("percent", default=10, low=1, high=400, unit="% of a core", help="what it may use"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("low on CPU"),
@@ -50,7 +59,7 @@ RESOURCE_FAULTS = (
         signature="the node's CPU at its ceiling; its work slow; throttling only where it has a quota",
         help="Another process uses the node's CPU; the busy loops end with their helper.",
         targets=ANY_SERVER,
-        params=(Param("workers", 2, 1, 64, "loops", "busy loops"),),
+        params=(Param("workers", default=2, low=1, high=64, unit="loops", help="busy loops"),),
         failure_type="resource",
         removes_target=False,
         same_as=SameAs(
@@ -67,7 +76,7 @@ RESOURCE_FAULTS = (
         signature="memory at the limit, then an out-of-memory kill: exit code 137 with OOMKilled",
         help="Lowers an existing memory limit. On cgroup v1, Docker lowers it only to the current usage.",
         targets=ANY_SERVER,
-        params=(Param("megabytes", 128, 16, 65536, "MB", "the limit while it lasts"),),
+        params=(Param("megabytes", default=128, low=16, high=65536, unit="MB", help="the limit while it lasts"),),
         failure_type="resource",
         ends_process=True,
         status=ComponentStatus("low on RAM"),
@@ -79,7 +88,7 @@ RESOURCE_FAULTS = (
         signature="append and commit slow, slow score doubling every 3 s, other stores healthy; PD still reports Up",
         help="Direct and synchronous writes are slowed; the limit is removed on revert, or when the helper ends.",
         targets=STORE_OR_PD,
-        params=(Param("kilobytes", 512, 1, 1_000_000, "kB/s", "write rate at most"),),
+        params=(Param("kilobytes", default=512, low=1, high=1_000_000, unit="kB/s", help="write rate at most"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("slow disk"),
@@ -123,7 +132,7 @@ RESOURCE_FAULTS = (
         help=f"A file fills the disk. Refused where the engine's disk would keep less than {MIN_FREE_MB} MB; "
         "exactly that file is removed.",
         targets=STORE_OR_PD,
-        params=(Param("megabytes", 1024, 1, 1_000_000, "MB", "size of the file"),),
+        params=(Param("megabytes", default=1024, low=1, high=1_000_000, unit="MB", help="size of the file"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("disk full"),

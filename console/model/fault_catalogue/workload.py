@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from console.model.component import Role
-from console.model.component_status import FROZEN, ComponentStatus
 from console.model.fault import Fault, Param
+from console.model.health.component_status import FROZEN, ComponentStatus
 from console.model.vocabulary import FaultWord
 
 WORKLOAD_FAULTS = (
@@ -16,9 +16,14 @@ WORKLOAD_FAULTS = (
         help="A second client adds load; it is removed on revert.",
         targets=(Role.LOAD,),
         params=(
-            Param("threads", 128, 1, 2048, "threads", "of the second client"),
+            Param("threads", default=128, low=1, high=2048, unit="threads", help="of the second client"),
             Param(
-                "rate", 0, 0, 1_000_000, "ops/s", "of the second client, all threads together; 0: as fast as it goes"
+                "rate",
+                default=0,
+                low=0,
+                high=1_000_000,
+                unit="ops/s",
+                help="of the second client, all threads together; 0: as fast as it goes",
             ),
         ),
         failure_type="resource",
@@ -32,7 +37,7 @@ WORKLOAD_FAULTS = (
         signature="one store far busier than the rest, one region on top of PD's query list; stops with the client",
         help="A second client hammers one key; removed on revert.",
         targets=(Role.LOAD,),
-        params=(Param("threads", 64, 1, 2048, "threads", "of the second client"),),
+        params=(Param("threads", default=64, low=1, high=2048, unit="threads", help="of the second client"),),
         failure_type="resource",
         removes_target=False,
         status=ComponentStatus("hot region"),

@@ -29,11 +29,11 @@ async def check_engines(address: str, settings: Settings) -> list[DoctorCheck]:
         for endpoint in find_engines(address, settings):
             lines += await _check_engine(endpoint)
     except PlatformError as error:
-        lines.append(DoctorCheck("docker engine", False, str(error)))
+        lines.append(DoctorCheck("docker engine", ok=False, message=str(error)))
     try:
-        lines.append(DoctorCheck("compose", True, " ".join(await find_compose_command())))
+        lines.append(DoctorCheck("compose", ok=True, message=" ".join(await find_compose_command())))
     except ComposeError as error:
-        lines.append(DoctorCheck("compose", False, str(error), "needed for `up` and `down` only"))
+        lines.append(DoctorCheck("compose", ok=False, message=str(error), remedy="needed for `up` and `down` only"))
     return lines
 
 
@@ -48,12 +48,14 @@ async def _check_engine(endpoint: EngineEndpoint) -> list[DoctorCheck]:
         lead = await lab.read_clock_lead(endpoint.host)
         helpers = await _check_helper(lab)
     except PlatformError as error:
-        return [DoctorCheck(name, False, str(error), "without it the console runs on a simulated cluster")]
+        return [
+            DoctorCheck(name, ok=False, message=str(error), remedy="without it the console runs on a simulated cluster")
+        ]
     finally:
         await lab.disconnect()
     text = f"{version.get('Version')} (API {version.get('ApiVersion')}) at {endpoint.url}, by {endpoint.source}"
     lines = [
-        DoctorCheck(name, True, text),
+        DoctorCheck(name, ok=True, message=text),
         DoctorCheck("containers", None, f"{info.get('ContainersRunning')} running of {info.get('Containers')}"),
         *_check_memory(info),
         *helpers,
@@ -82,12 +84,12 @@ async def _check_helper(lab: DockerLab) -> list[DoctorCheck]:
     try:
         abilities = await helper.read_kernel_abilities(lab)
     except PlatformError as error:
-        return [DoctorCheck("fault helper", False, str(error))]
+        return [DoctorCheck("fault helper", ok=False, message=str(error))]
     if isinstance(abilities, Availability):
         reason = f"{abilities.reason}: no network, disk or stress faults"
         return [DoctorCheck("fault helper", None, reason, abilities.remedy)]
     usable = ", ".join(name for name, reason in abilities.items() if not reason)
-    lines = [DoctorCheck("fault helper", True, f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
+    lines = [DoctorCheck("fault helper", ok=True, message=f"{helper.HELPER_IMAGE} can use {usable or 'nothing'}")]
     return lines + [
         DoctorCheck(name, None, f"not in the engine's kernel: {reason}") for name, reason in abilities.items() if reason
     ]

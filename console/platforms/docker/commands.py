@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from console.cli.common import CommandError, Seconds, T, run_async
 from console.cli.scratch import (
@@ -22,9 +21,10 @@ from console.faults.scratch.lifecycle import ScratchRequest
 from console.faults.scratch.record import NAME_PATTERN
 from console.model.exit_codes import ExitCode
 from console.model.scratch import DEFAULT_STORES, SETTING_FORM, ScratchSpec
-from console.model.text import clean_line
 from console.session.offline_revert import close_removed_lab, revert_labs
 from console.storage import StorageError
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .compose_lab import SQL_PROFILE, ComposeLab
 from .engine import Engine, EngineError, find_endpoint

@@ -19,12 +19,12 @@ from console.model.exit_codes import ExitCode
 from console.model.lab_readiness import LabStage, LabWait, find_wait
 from console.model.lab_sizing import estimate_lab_memory, format_megabytes
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.model.ycsb_keys import find_split_keys
 from console.observe.instance_facts import InstanceFacts
 from console.session.live import Session
 from console.settings import get_state_dir
 from console.tikv.pd_client import PdClient
+from console.util.safe_output import clean_line
 
 from . import images, preflight
 from .engine import Engine, EngineError

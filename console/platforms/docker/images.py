@@ -12,9 +12,9 @@ from typing import Any
 from console.boundary.shapes import read_mapping
 from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
-from console.model.finite_number import parse_int
-from console.model.quantity import format_size
-from console.model.text import clean_line
+from console.util.finite_number import parse_int
+from console.util.quantity import format_size
+from console.util.safe_output import clean_line
 
 from .engine import Engine, EngineError
 from .engine.client import StepListener

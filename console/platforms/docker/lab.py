@@ -10,17 +10,16 @@ from collections.abc import AsyncIterator, Iterable
 from datetime import datetime
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.faults.lab import Lab, Machine, build_tls
 from console.faults.scratch.record import ScratchRecord, read_record
 from console.model.crash import LoggedEnd
-from console.model.finite_number import parse_int
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import SourceSink
 from console.settings import Settings
 from console.tikv.address import name_by_address
 from console.tikv.tls import NO_TLS, TlsAccess
+from console.util.finite_number import parse_int
+from console.util.structs import replace
 
 from . import crash_log
 from .engine import Engine, EngineEndpoint, EngineError, parse_container

@@ -10,18 +10,17 @@ import re
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from msgspec.structs import replace
-
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.lab import Lab
 from console.faults.scratch.host import ProgressListener, ScratchHost, ScratchPlace
 from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import ServerExit
-from console.model.finite_number import parse_int
 from console.model.lab_sizing import OPEN_FILES_KEYS, estimate_lab_memory
 from console.model.platform import PlatformError
 from console.model.scratch import MEMBER_NAMES, ScratchSpec
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.util.finite_number import parse_int
+from console.util.structs import replace
 
 from . import preflight
 from .engine import Engine, EngineError, find_endpoint

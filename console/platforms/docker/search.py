@@ -10,9 +10,9 @@ from console.faults.cluster_choice import choose_cluster, list_clusters
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
 from console.model.platform import MEMBERS_MARK, NoClusterError, OpenError, PlatformError
-from console.model.text import clean_line
 from console.observe.instance_facts import ALLOW_LABEL
 from console.settings import Settings
+from console.util.safe_output import clean_line
 
 from .engine import Engine, EngineEndpoint, find_endpoints
 from .engine.project import find_projects

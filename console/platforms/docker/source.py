@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.finite_number import parse_int
 from console.model.observation import DOCKER, Observation, name_engine_source, read_network_event
 from console.observe.addresses import ComponentAddresses
 from console.observe.clock import Clock
@@ -15,6 +14,7 @@ from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.observe.instance_source import build_row
 from console.observe.pace import FIXED_PACE, PERIODS, Pace, Poll
 from console.observe.supervised_source import Emit, HealthReporter, repeat_every, supervise
+from console.util.finite_number import parse_int
 
 from .engine import Engine, EngineError, parse_container
 from .engine.facts import PROJECT_LABEL
@@ -49,7 +49,10 @@ class DockerSource:
         self._emit = emit
         self._unreachable: set[str] = set()  # hosts whose engine does not answer, while others do
         self._watches = [
-            _EngineWatch(engine, project, directory, clock, emit, probes, self) for engine in project.engines.values()
+            _EngineWatch(
+                engine=engine, project=project, directory=directory, clock=clock, emit=emit, probes=probes, source=self
+            )
+            for engine in project.engines.values()
         ]
 
     async def run(self) -> None:

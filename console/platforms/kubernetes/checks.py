@@ -82,8 +82,8 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     ways = (*PROXY_PERMISSIONS, *CLIENT_PERMISSIONS) if lab.pods.bridge.tls.context is None else TUNNEL_PERMISSIONS
     permissions = (*NEEDED_PERMISSIONS, *WITHDRAWAL_PERMISSIONS, *ways)
     missing = [r for r, is_allowed in zip(permissions, await _review(lab, permissions), strict=True) if not is_allowed]
-    all_there = DoctorCheck("rights", True, f"all {len(permissions)} that the console uses")
-    checks = [DoctorCheck("kubernetes", True, server_text), *(_describe_permissions(missing) or [all_there])]
+    all_there = DoctorCheck("rights", ok=True, message=f"all {len(permissions)} that the console uses")
+    checks = [DoctorCheck("kubernetes", ok=True, message=server_text), *(_describe_permissions(missing) or [all_there])]
     if any(r.resource == "pods" and r.verb != "delete" for r in missing):
         return checks
     pods = await lab.list_instances()
@@ -91,7 +91,7 @@ async def check_all(lab: KubeLab) -> list[DoctorCheck]:
     text = f"{count[Role.PD]} PD members, {count[Role.STORE]} stores and {count[Role.LOAD]} load clients"
     if not count[Role.PD] or not count[Role.STORE]:
         return [*checks, await _explain_missing_pods(lab, text)]
-    checks += [DoctorCheck("pods", True, text), _check_permission(lab)]
+    checks += [DoctorCheck("pods", ok=True, message=text), _check_permission(lab)]
     return [
         *checks,
         _check_zones(pods),
@@ -143,24 +143,29 @@ async def _explain_missing_pods(lab: KubeLab, text: str) -> DoctorCheck:
         await lab.pods.api.request("GET", f"/api/v1/namespaces/{lab.pods.namespace}")
     except PlatformError as error:
         if error.missing:
-            return DoctorCheck("pods", False, f"{location} does not exist", "name another one: --namespace NS")
+            return DoctorCheck(
+                "pods", ok=False, message=f"{location} does not exist", remedy="name another one: --namespace NS"
+            )
     cluster_text = f" of the cluster {lab.pods.cluster}" if lab.pods.cluster else ""
     return DoctorCheck(
-        "pods", False, f"{location} has {text}{cluster_text}", "name another one: --namespace NS, --cluster NAME"
+        "pods",
+        ok=False,
+        message=f"{location} has {text}{cluster_text}",
+        remedy="name another one: --namespace NS, --cluster NAME",
     )
 
 
 def _check_permission(lab: KubeLab) -> DoctorCheck:
     label = to_kube_label(ALLOW_LABEL)
     if lab.pods.permissions.get(ALLOW_LABEL, "").lower() == "true":
-        return DoctorCheck("permission", True, f"the namespace has the label {label}=true")
+        return DoctorCheck("permission", ok=True, message=f"the namespace has the label {label}=true")
     remedy = f"kubectl label namespace {lab.pods.namespace} {label}=true"
     return DoctorCheck("permission", None, f"the namespace has no label {label}=true, so nothing is injected", remedy)
 
 
 def _check_zones(pods: Sequence[InstanceFacts]) -> DoctorCheck:
     if zones := sorted({p.zone for p in pods if p.zone}):
-        return DoctorCheck("zones", True, ", ".join(zones))
+        return DoctorCheck("zones", ok=True, message=", ".join(zones))
     remedy = "a ClusterRole with the right to list nodes shows them, if the nodes have the label"
     return DoctorCheck("zones", None, f"no pod or node shows its {ZONE_LABEL}", remedy)
 
@@ -181,14 +186,14 @@ async def _check_kinds(lab: KubeLab, pods: Sequence[InstanceFacts]) -> list[Doct
 
     errors = dict(zip(OBJECT_KINDS, await asyncio.gather(*(try_kind(k) for k in OBJECT_KINDS)), strict=True))
     fine = [kind.spec.kind for kind, reason in errors.items() if not reason]
-    checks = [DoctorCheck("faults", True, f"accepted in a dry run: {', '.join(fine)}")] if fine else []
+    checks = [DoctorCheck("faults", ok=True, message=f"accepted in a dry run: {', '.join(fine)}")] if fine else []
     reasons: dict[str, list[str]] = {}
     for kind, reason in errors.items():
         if reason:
             reasons.setdefault(reason, []).append(kind.spec.kind)
     if reasons.pop(_NO_WEBHOOK, None):
         remedy = f"kubectl -n {DAEMON_NAMESPACE} rollout restart deployment chaos-controller-manager"
-        checks.append(DoctorCheck("faults", False, _NO_WEBHOOK, remedy))
+        checks.append(DoctorCheck("faults", ok=False, message=_NO_WEBHOOK, remedy=remedy))
     return [
         *checks,
         *(DoctorCheck("faults", None, f"{', '.join(kinds)}: {reason}") for reason, kinds in reasons.items()),
@@ -211,8 +216,8 @@ async def _check_runtime(lab: KubeLab) -> DoctorCheck:
     text = f"it expects {expected}, the nodes run {', '.join(runtimes) or 'an unknown runtime'}"
     if any(r != expected for r in runtimes):
         remedy = f"helm upgrade chaos-mesh ... --set chaosDaemon.runtime={runtimes[0]}"
-        return DoctorCheck("chaos-daemon", False, text, remedy)
-    return DoctorCheck("chaos-daemon", True, text)
+        return DoctorCheck("chaos-daemon", ok=False, message=text, remedy=remedy)
+    return DoctorCheck("chaos-daemon", ok=True, message=text)
 
 
 async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
@@ -228,7 +233,11 @@ async def _check_namespace_filter(lab: KubeLab) -> list[DoctorCheck]:
     if filter_annotation == "enabled" or {"name": "ENABLE_FILTER_NAMESPACE", "value": "true"} not in settings:
         return []
     remedy = f"kubectl annotate namespace {lab.pods.namespace} {FILTER_ANNOTATION}=enabled"
-    return [DoctorCheck("faults", False, "Chaos Mesh's namespace filter leaves this namespace out", remedy)]
+    return [
+        DoctorCheck(
+            "faults", ok=False, message="Chaos Mesh's namespace filter leaves this namespace out", remedy=remedy
+        )
+    ]
 
 
 def _list_containers(workload: Mapping[str, Any]) -> list[Mapping[str, Any]]:

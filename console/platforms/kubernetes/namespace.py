@@ -7,14 +7,13 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-from msgspec.structs import replace
-
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role, natural_sort_key
-from console.model.own_process import allow_files_for
 from console.model.platform import KUBE_SCHEME, PlatformError, format_kube_address
 from console.observe.instance_facts import ALLOW_LABEL, ENVIRONMENT_LABEL, InstanceFacts
+from console.util.own_process import allow_files_for
+from console.util.structs import replace
 
 from .api.client import KubeApi
 from .api.config import load_access

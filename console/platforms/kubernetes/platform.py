@@ -134,7 +134,7 @@ class KubePlatform(Platform[KubeLab]):
             finally:
                 await lab.disconnect()
         except PlatformError as error:
-            return [DoctorCheck("kubernetes", False, str(error))]
+            return [DoctorCheck("kubernetes", ok=False, message=str(error))]
 
     async def sweep_helpers(self, lab: KubeLab, live_ids: Collection[str]) -> Sweep:
         swept: Sweep = []

@@ -16,13 +16,13 @@ from console.cli.common import (
 )
 from console.faults.platform import LabSelector
 from console.model.exit_codes import ExitCode
-from console.model.own_process import describe_operator
 from console.model.platform import OpenError, PlatformError
-from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 from console.settings import SettingsError, load_settings
 from console.storage import audit
 from console.tikv.tls import TlsError
+from console.util.own_process import describe_operator
+from console.util.safe_output import clean_line
 
 from .lab import ProcessLab
 from .platform import ProcessPlatform

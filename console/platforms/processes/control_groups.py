@@ -8,9 +8,9 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
 
 MOUNT = "/sys/fs/cgroup"
 NAME_PREFIX = "chaos-console-"  # of the control groups that faults make

@@ -17,16 +17,16 @@ from typing import Any
 
 import psutil
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.text_file import decode_text
 from console.model.component import SERVER_ROLES, Role
 from console.model.platform import PlatformError
-from console.model.text import pluralize
 from console.storage.leases import read_boot_id, read_process_stat
 from console.tikv.address import join_address, split_address
 from console.tikv.command_line import find_program_role, read_flags
+from console.util.formatting import pluralize
+from console.util.structs import replace
 
 from .process_settings import ProcessSettings, is_setuid, read_settings, read_user
 from .supervisors import Supervisor, find_supervisor, name_program

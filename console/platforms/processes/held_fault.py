@@ -103,9 +103,9 @@ async def check_need(shell: Shell, need: str) -> Availability:
         if not cause.startswith("exit code"):
             reason += f" ({cause})"
         if "must have a tty" in cause:
-            return Availability(False, reason, "turn off `requiretty` for this user in sudoers")
-        return Availability(False, reason, requirement.remedy)
-    return Availability(True)
+            return Availability(ok=False, reason=reason, remedy="turn off `requiretty` for this user in sudoers")
+        return Availability(ok=False, reason=reason, remedy=requirement.remedy)
+    return Availability(ok=True)
 
 
 class HostFault(FaultKind[ProcessLab, HostUndoT]):
@@ -118,7 +118,7 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
         for need in self.needs:
             if not (availability := await check_need(lab.get_shell(lab.here), need)).ok:
                 return availability
-        return Availability(True)
+        return Availability(ok=True)
 
     def plan_timer(self, target: InstanceFacts, spec: InjectionSpec) -> TimerPlan:
         """Return the part of a plan that all these faults have."""
@@ -184,10 +184,10 @@ class HostFault(FaultKind[ProcessLab, HostUndoT]):
 
     async def verify(self, lab: ProcessLab, undo: HostUndoT) -> list[Check]:
         if holding_hosts := await self._list_holding(lab, undo):
-            return [Check(False, f"it is still there on {holding_hosts[0].title}", final=False)]
+            return [Check(ok=False, message=f"it is still there on {holding_hosts[0].title}", final=False)]
         if not (facts := await require_instance(lab, undo)).running:
             raise TargetGoneError(f"it is removed, and {facts.service} is {facts.state_text}, not by this console")
-        return [Check(True, "nothing of it is left on the host"), *await check_running(lab, undo)]
+        return [Check(ok=True, message="nothing of it is left on the host"), *await check_running(lab, undo)]
 
 
 def _list_shells(lab: ProcessLab, undo: HostUndo) -> list[Shell]:

@@ -8,13 +8,12 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.model.component import Role
 from console.model.platform import PlatformError
-from console.model.text import join_words
 from console.tikv.address import get_host
 from console.tikv.pd_client import PdClient
+from console.util.formatting import join_words
+from console.util.structs import replace
 
 from . import membership
 from .discovery import ServerSpec

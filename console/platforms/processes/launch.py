@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 
 import psutil
-from msgspec.structs import replace
 
 from console.model.platform import PlatformError
 from console.tikv.command_line import read_flags
+from console.util.structs import replace
 
 from . import control_groups, discovery
 from .discovery import LocalServer

@@ -10,10 +10,10 @@ from typing import ClassVar, NamedTuple, NotRequired
 from console.faults.kind import InjectionSpec, require_instance
 from console.faults.process import ReturnPlan
 from console.model.fault_catalogue import FAULTS
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
 
 from .control_groups import MOUNT, NAME_PREFIX, check_group, find_unit
 from .held_fault import DISSOLVE_GROUP, HostFault, HostUndo

@@ -14,7 +14,6 @@ from functools import partial
 
 import msgspec
 import psutil
-from msgspec.structs import replace
 
 from console.faults.kind import InjectionSpec
 from console.faults.process import ReturnPlan, SignalPlan, SignalUndo
@@ -22,14 +21,15 @@ from console.model.component import natural_sort_key
 from console.model.crash import SHUT_DOWN, SIGNAL_BASE, SILENT_END, LoggedEnd
 from console.model.fault import UNTIL_REVERTED
 from console.model.observation import PLATFORM
-from console.model.own_process import BEAT_S, calculate_beat_delay
 from console.model.platform import LOCAL_SCHEME, PlatformError
-from console.model.text import join_words
 from console.observe.instance_facts import InstanceFacts
 from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.pace import Poll
 from console.observe.supervised_source import run_meanwhile, supervise
 from console.tikv.tls import TlsAccess
+from console.util.formatting import join_words
+from console.util.own_process import BEAT_S, calculate_beat_delay
+from console.util.structs import replace
 
 from . import discovery, lab, launch, membership
 from .discovery import LocalServer, ServerSpec

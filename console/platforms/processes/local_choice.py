@@ -10,9 +10,9 @@ from console.faults.scratch.record import read_record
 from console.model.component import Role
 from console.model.exit_codes import ExitCode
 from console.model.platform import OpenError
-from console.model.text import clean_line
 from console.tikv.pd_client import PdClient, use_fixed_members
 from console.tikv.tls import TlsAccess
+from console.util.safe_output import clean_line
 
 from .discovery import LocalServer, find_servers
 from .lab import get_cluster_folder

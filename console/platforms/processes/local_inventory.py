@@ -6,12 +6,11 @@ import asyncio
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from msgspec.structs import replace
-
 from console.model.component import Role
 from console.model.platform import PlatformError
 from console.tikv.names import extract_service_name
 from console.tikv.pd_client import PdClient
+from console.util.structs import replace
 
 from . import discovery, membership
 from .discovery import LocalServer, ProcessId, ServerSpec

@@ -18,9 +18,7 @@ from msgspec import Struct
 
 from console.boundary import caps
 from console.model.crash import CrashLog, LoggedEnd, Shutdown
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.crash_log import (
     MAX_DYING_S,
@@ -30,6 +28,8 @@ from console.tikv.crash_log import (
     read_logged_end,
     select_last_run,
 )
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
 
 from .discovery import ServerSpec
 from .shell import Shell

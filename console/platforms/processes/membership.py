@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import Role
-from console.model.health_problems import TOMBSTONE_STATE
-from console.model.text import clean_line
+from console.model.health.health_problems import TOMBSTONE_STATE
 from console.tikv.address import PD_API
 from console.tikv.pd_client import PdClient, PdResponse, read_cluster_id
 from console.tikv.pd_responses import ResponseError, build_sql_servers_query, reduce_sql_servers
 from console.tikv.tls import SPEAKS_TLS
+from console.util.safe_output import clean_line
 
 from .discovery import ServerSpec, complete_address
 

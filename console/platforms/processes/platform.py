@@ -46,7 +46,7 @@ class _ProcessHooks(process.SignalHooks):
 
     async def check_availability(self, lab: Lab) -> Availability:
         lab = _as_process_lab(lab)
-        return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(True)
+        return await check_need(lab.get_shell(lab.here), "root") if lab.needs_root else Availability(ok=True)
 
     async def plan(self, lab: Lab, target: InstanceFacts, spec: InjectionSpec, *, ends_process: bool) -> SignalPlan:
         return await _as_process_lab(lab).plan_signal(target, spec, ends_process=ends_process)
@@ -183,14 +183,14 @@ async def _check_cluster(lab: ProcessLab) -> list[DoctorCheck]:
     try:
         instances = await lab.list_reachable()
     except PlatformError as error:
-        return [DoctorCheck("cluster", False, str(error))]
+        return [DoctorCheck("cluster", ok=False, message=str(error))]
     names = ", ".join(c.service if c.running else f"{c.service} ({c.state_text})" for c in instances)
     await lab.wait_for_cluster_id()
     if not lab.cluster_id:
-        return [DoctorCheck("cluster", False, f"the cluster of {names} has no known id: {lab.id_failure}")]
+        return [DoctorCheck("cluster", ok=False, message=f"the cluster of {names} has no known id: {lab.id_failure}")]
     consent = "faults are allowed" if lab.is_allowed else "the console only observes"
     return [
-        DoctorCheck("cluster", True, f"the cluster {lab.cluster_id} has {names}"),
+        DoctorCheck("cluster", ok=True, message=f"the cluster {lab.cluster_id} has {names}"),
         *(DoctorCheck("cluster", None, note) for note in lab.list_notes()),
         DoctorCheck("consent", lab.is_allowed or None, consent, f"chaos-console allow {lab.option}"),
     ]
@@ -210,16 +210,19 @@ async def _check_host(shell: Shell, needs_root: bool) -> list[DoctorCheck]:
                 message = f"{shell.title} allows network faults only if it runs a single server: {obstacle}"
                 checks.append(DoctorCheck("cgroup", None, message))
     except PlatformError as error:
-        checks.append(DoctorCheck("ssh", False, str(error)))
+        checks.append(DoctorCheck("ssh", ok=False, message=str(error)))
     return checks
 
 
 def _describe_need(shell: Shell, need: str, availability: Availability, needs_root: bool) -> DoctorCheck:
     if availability.ok:
-        return DoctorCheck(need, True, f"{shell.title} {HOST_NEEDS[need].present}")
+        return DoctorCheck(need, ok=True, message=f"{shell.title} {HOST_NEEDS[need].present}")
     if need == "root" and needs_root:
         return DoctorCheck(
-            need, False, f"{availability.reason}, so no fault of a server works there", availability.remedy
+            need,
+            ok=False,
+            message=f"{availability.reason}, so no fault of a server works there",
+            remedy=availability.remedy,
         )
     faults = ", ".join(kind.spec.kind for kind in _HOST_KINDS if need in kind.needs)
     return DoctorCheck(need, None, f"{availability.reason}, which rules out {faults}", availability.remedy)

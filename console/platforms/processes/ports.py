@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 import psutil
-from msgspec.structs import replace
 
 from console.tikv.address import is_ip_address, join_address, split_address
+from console.util.structs import replace
 
 from .discovery import ANY_HOSTS, LocalServer, ProcessId, ServerSpec, complete_address
 

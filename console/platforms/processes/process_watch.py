@@ -20,8 +20,8 @@ import psutil
 
 from console.boundary import caps
 from console.model.crash import SIGNAL_BASE
-from console.model.finite_number import parse_int
 from console.tikv.crash_log import SHUTDOWN_PATTERN, START_MARK
+from console.util.finite_number import parse_int
 
 from .discovery import LocalServer, ProcessId
 from .users import open_as

@@ -8,11 +8,11 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.text_file import read_file
-from console.model.text import redact_secrets
+from console.util.secrets import redact_secrets
+from console.util.structs import replace
 
 from .discovery import LocalServer
 from .lab import get_cluster_folder, write_whole

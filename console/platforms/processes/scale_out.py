@@ -9,7 +9,6 @@ from typing import Any
 
 import msgspec
 import psutil
-from msgspec.structs import replace
 
 from console.faults.kind import InjectionSpec
 from console.faults.scale_out import JoinUndo, ScaleOut, plan_join
@@ -22,6 +21,7 @@ from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address, split_address
 from console.tikv.crash_log import find_crash_log
+from console.util.structs import replace
 
 from . import discovery, launch
 from .discovery import ADDED_STORE_PREFIX, LOOPBACK_HOST, LocalServer
@@ -50,9 +50,11 @@ class ProcessScaleOut(ScaleOut[ProcessLab, ProcessJoinUndo]):
 
     async def check_availability(self, lab: ProcessLab) -> Availability:
         if isinstance(lab, LocalLab):
-            return Availability(True)
+            return Availability(ok=True)
         reason = "TiUP keeps the list of this cluster's servers, and would not know of the new one"
-        return Availability(False, reason, "use `tiup cluster scale-out` and `scale-in`, which the console follows")
+        return Availability(
+            ok=False, reason=reason, remedy="use `tiup cluster scale-out` and `scale-in`, which the console follows"
+        )
 
     async def plan(self, lab: ProcessLab, target: InstanceFacts, spec: InjectionSpec) -> ProcessJoinUndo:
         assert isinstance(lab, LocalLab)

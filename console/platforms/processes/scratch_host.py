@@ -26,10 +26,10 @@ from console.model.component import natural_sort_key
 from console.model.fault import Availability
 from console.model.lab_sizing import MemoryBudget, estimate_lab_memory
 from console.model.platform import LOCAL_SCHEME, PlatformError
-from console.model.quantity import format_size
 from console.model.scratch import MEMBER_NAMES, NIGHTLY, VERSION_PATTERN, ScratchSpec
-from console.model.text import clean_line
 from console.observe.instance_facts import InstanceFacts
+from console.util.quantity import format_size
+from console.util.safe_output import clean_line
 
 from . import startup_monitor
 from .discovery import KEPT_VARIABLES, LOOPBACK_HOST
@@ -137,8 +137,8 @@ class ProcessScratchHost(ScratchHost):
             await asyncio.to_thread(run_as, get_own_user(), _TRY_MOUNT)
         except PlatformError as error:
             reason = f"this user cannot mount a tmpfs in a namespace of its own ({error})"
-            return Availability(False, reason, "start the scratch lab as root, or with --docker")
-        return Availability(True)
+            return Availability(ok=False, reason=reason, remedy="start the scratch lab as root, or with --docker")
+        return Availability(ok=True)
 
     async def provide_full_folder(self, record: ScratchRecord, server: str) -> str:
         folder = get_data_folder(record, f"{server}.full")

@@ -7,7 +7,7 @@ import hashlib
 from shlex import quote
 
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .script_runner import ScriptRunner
 

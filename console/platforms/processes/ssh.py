@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .script_runner import ScriptRunner, communicate
 from .shell import DEADLINE_S, LoginError, Shell

@@ -14,7 +14,7 @@ import psutil
 
 from console.faults.scratch.record import ScratchRecord
 from console.faults.scratch.start_failure import SIGKILL_EXIT_CODE, ServerExit
-from console.model.finite_number import parse_int
+from console.util.finite_number import parse_int
 
 from .log_files import read_local_end
 from .users import User

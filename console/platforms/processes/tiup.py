@@ -10,8 +10,6 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
 from console.faults.kind import InjectionSpec
 from console.faults.lab import Machine
 from console.faults.process import SignalPlan, SignalUndo
@@ -23,6 +21,7 @@ from console.observe.instance_source import ListPublisher, SourceSink
 from console.observe.supervised_source import HealthReporter, Tasks, supervise
 from console.settings import Settings
 from console.tikv.tls import TlsAccess, load_tls
+from console.util.structs import replace
 
 from . import lab, membership, units
 from .discovery import ServerSpec

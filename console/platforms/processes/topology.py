@@ -13,17 +13,17 @@ from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.text_file import read_file, read_text_file
 from console.boundary.yaml_text import decode_yaml
 from console.model.component import SERVER_ROLES, Role
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.tikv.address import join_address, split_address
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .discovery import ANY_HOSTS, PD_PEER_PORT, ServerSpec, complete_address
 from .lab import get_cluster_folder, write_whole

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
-from msgspec.structs import replace
-
 from console.model.crash import SIGNAL_BASE
-from console.model.finite_number import parse_int
 from console.observe.instance_facts import InstanceFacts
+from console.util.finite_number import parse_int
+from console.util.structs import replace
 
 from .lab import SHOW_LIMITS, read_limits
 

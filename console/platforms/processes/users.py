@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from console.boundary import caps
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 DEADLINE_S = 10.0
 _READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY

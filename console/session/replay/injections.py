@@ -6,15 +6,15 @@ import math
 from collections.abc import Iterable
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.model.fault import FAR_SIDE, SAME_REQUEST_S, Injection, InjectionState, Target
 from console.model.fault_catalogue import FAULTS
 from console.model.observation import Observation
-from console.model.text import clean_line
 from console.observe.record_truth import RecordedInjection, list_injections
 from console.session.game_master import hide_injection
 from console.session.sinks import ATTEMPT_KIND
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 MAX_INJECTIONS = 1000
 MAX_NAME_LENGTH = 200
@@ -76,7 +76,14 @@ def read_histories(observations: Iterable[Observation], started_wall: float, *, 
         is_secret = bool(each.details.get("secret")) and not reveal
         histories.append(
             InjectionHistory(
-                injection, planned_at, each.began, applied_at, reverting_at, removed_at, ended_at, is_secret
+                injection=injection,
+                planned=planned_at,
+                began=each.began,
+                applied=applied_at,
+                reverting=reverting_at,
+                removed=removed_at,
+                ended=ended_at,
+                is_secret=is_secret,
             )
         )
     return histories

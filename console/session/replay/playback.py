@@ -18,18 +18,18 @@ from console.detect.detection import MAX_DETECTOR_WAIT_S
 from console.diagnose.pipeline import DiagnosedIncident, DiagnosisPipeline, rank_incident
 from console.extras import load_extra
 from console.model.cluster import Cluster
-from console.model.cluster_level import evaluate_level
-from console.model.component_health import is_load_running
 from console.model.diagnosis import DiagnosisRun, DiagnosisStatus
 from console.model.fault import Injection, Revert
+from console.model.health.cluster_level import evaluate_level
+from console.model.health.component_health import is_load_running
 from console.model.observation import LAB, YCSB, Observation
 from console.model.session_api import AdvisorApi
-from console.model.text import clean_line
 from console.model.view import ComponentDetails, Mode, Playback, TimelineEvent, Timer, View
 from console.observe.record import FlightRecord
 from console.session.detection_timer import DetectionTiming
 from console.session.sinks import IncidentChanges
 from console.session.timeline import Timeline
+from console.util.safe_output import clean_line
 
 from ..lookups import Lookups
 from .injections import read_histories
@@ -226,7 +226,14 @@ class ReplaySession(ShownSession):
                 self._injections, diagnosed_incidents, _build_diagnosis_run(diagnosed_incidents), cluster
             )
         self._frames.append(
-            _Frame(t, cluster, diagnosed_incidents, len(self._events), self._timing.timers, self._injections)
+            _Frame(
+                t=t,
+                cluster=cluster,
+                diagnosed=diagnosed_incidents,
+                events=len(self._events),
+                timers=self._timing.timers,
+                injections=self._injections,
+            )
         )
         self._times.append(t)
         self._version += 1
@@ -310,7 +317,12 @@ class ReplaySession(ShownSession):
             diagnosis=_build_diagnosis_run(frame.diagnosed),
             timeline=self._events[: frame.events],
             playback=Playback(
-                self._position, self._record.duration, self._speed, self._playing, self._list_marks(), self.ready
+                position=self._position,
+                duration=self._record.duration,
+                speed=self._speed,
+                playing=self._playing,
+                marks=self._list_marks(),
+                evaluated=self.ready,
             ),
             marks=tuple(m for m in self._list_marks() if m[0] <= self._position),
             load_on=is_load_running(frame.cluster),

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping
 from random import Random
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.sim.physics.kernel.kernel import ClusterSpec
 from console.sim.scenarios import Scenario
+from console.util.structs import replace
 
 from .simulated_observer import Style
 

@@ -31,7 +31,17 @@ class FlightError(Exception):
 def build_quiet_case(seed: int, hours: float, style: Style = "session") -> EvalCase:
     """Build a case of several hours with noise and without a fault."""
     load = ("target", "full", "idle")[seed % 3]
-    return EvalCase("steady", "nothing", "all-stores", "full", load, seed, hours * 3600.0, control=True, style=style)
+    return EvalCase(
+        "steady",
+        act="nothing",
+        target="all-stores",
+        severity="full",
+        load=load,
+        seed=seed,
+        lasts_s=hours * 3600.0,
+        control=True,
+        style=style,
+    )
 
 
 def run_flights(

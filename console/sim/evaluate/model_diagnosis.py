@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from msgspec.structs import replace
-
 from console.diagnose.llm.message import DiagnosisAnswer, DiagnosisError, TokenUsage
 from console.diagnose.llm.model_client import ModelClient, ModelSettings
 from console.model.fault import Fault
 from console.model.vocabulary import FaultWord
+from console.util.structs import replace
 
 from .flight import FlightResult, ModeResult
 

@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps, text_file, toml_text
 from console.model.correct_diagnosis import is_correct_diagnosis, is_usually_invisible
 from console.model.vocabulary import FaultWord
 from console.observe.record_truth import RecordedInjection
+from console.util.structs import replace
 
 from .eval_report import format_left_out
 from .figures import (
@@ -226,16 +226,23 @@ def _find_answer(expected_fault: ExpectedFault, incidents: Sequence[Mapping[str,
 
 def _mark_fault(expected_fault: ExpectedFault, best_answer: Mapping[str, Any] | None) -> FaultMark:
     if best_answer is None:
-        return FaultMark(expected_fault, "", False, False, False, None)
+        return FaultMark(
+            expected=expected_fault,
+            answer="",
+            component_right=False,
+            fault_right=False,
+            second_fault_right=False,
+            detect_s=None,
+        )
     first = min(best_answer["detected_s"].values(), default=best_answer["began_s"])
     second = [h["fault"] for h in best_answer["hypotheses"][:2]]
     return FaultMark(
-        expected_fault,
-        f"{best_answer['fault']} {best_answer['component']} ({best_answer['confidence']:.2f})",
-        _is_component_right(expected_fault, best_answer),
-        _is_fault_right(expected_fault, best_answer["fault"]),
-        any(_is_fault_right(expected_fault, f) for f in second),
-        round(max(0.0, first - expected_fault.began), 2),
+        expected=expected_fault,
+        answer=f"{best_answer['fault']} {best_answer['component']} ({best_answer['confidence']:.2f})",
+        component_right=_is_component_right(expected_fault, best_answer),
+        fault_right=_is_fault_right(expected_fault, best_answer["fault"]),
+        second_fault_right=any(_is_fault_right(expected_fault, f) for f in second),
+        detect_s=round(max(0.0, first - expected_fault.began), 2),
     )
 
 

@@ -140,7 +140,7 @@ class SimObserver:
         self.stalls = ObserverStalls(self._noise, stalls and world.spec.noise > 0 and style != "recorder")
         self._watch_cluster()
         if style == "at-rest":
-            self._call_later(REST_AFTER_S, lambda: self._repeated_actions.set_operator_idle(True))
+            self._call_later(REST_AFTER_S, lambda: self._repeated_actions.set_operator_idle(idle=True))
 
     @property
     def t(self) -> float:
@@ -165,7 +165,7 @@ class SimObserver:
 
     def note_input(self) -> None:
         """Note an input on the screen."""
-        self._repeated_actions.set_operator_idle(False)
+        self._repeated_actions.set_operator_idle(idle=False)
 
     # -- beats -----------------------------------------------------------------------------------------------------
 

@@ -235,7 +235,7 @@ def build_load_act(threads: int, hot: bool) -> Act:
 
 def add_moderate_load(world: World, _targets: Sequence[SimContainer], severity: float) -> Undo:
     """Add foreign load that is well within the cluster's capacity: nothing is wrong."""
-    return _add_load(world, ForeignLoad(64, 1500.0 + 1500.0 * severity, False))
+    return _add_load(world, ForeignLoad(64, 1500.0 + 1500.0 * severity, hot=False))
 
 
 def _add_load(world: World, load: ForeignLoad) -> Undo:

@@ -52,14 +52,14 @@ class Machine:
         self.load = LoadProcess(self.kernel, self.engine)
         self.routes = Routes(self.kernel, self.raft, self.fabric, lambda: self.load.container, self.load.write_log)
         self.workload = SimWorkload(
-            self.kernel,
-            self.raft,
-            self.routes,
-            ServiceModel(self.spec, self.fabric, self.raft),
-            PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
-            self.usages,
-            lambda: self.load.container,
-            self.load.write_log,
+            kernel=self.kernel,
+            raft=self.raft,
+            routes=self.routes,
+            services=ServiceModel(self.spec, self.fabric, self.raft),
+            pd=PdConnection(self.kernel, self.pd, lambda: self.load.container, self.load.write_log),
+            usages=self.usages,
+            client=lambda: self.load.container,
+            write_log=self.load.write_log,
         )
         self.load.workload = self.workload
         self.load.pd = self.pd

@@ -99,7 +99,7 @@ class World(Machine):
         It is not started, and the caller sets the other fields.
         """
         helper = HelperProcess(self)
-        container = self.register_container(name, image, dict(labels), limits, helper, kind)
+        container = self.register_container(name, image, labels=dict(labels), limits=limits, process=helper, kind=kind)
         helper.container = container
         self.engine.emit(container, "create")
         return container
@@ -210,14 +210,24 @@ def _add_networks(world: World) -> Network:
     spec = world.spec
     for name, driver in (("bridge", "bridge"), ("host", "host"), ("none", "null")):
         subnet, gateway = ("172.17.0", "172.17.0.1") if name == "bridge" else ("", "")
-        world.engine.networks[name] = Network(world.engine.new_id(), name, driver, world.now, subnet, gateway)
+        world.engine.networks[name] = Network(
+            id=world.engine.new_id(), name=name, driver=driver, created=world.now, subnet=subnet, gateway=gateway
+        )
     name = f"{spec.project}_chaos"
     labels = {
         "com.docker.compose.network": "chaos",
         "com.docker.compose.project": spec.project,
         "com.docker.compose.version": "2.29.0",
     }
-    network = Network(world.engine.new_id(), name, "bridge", world.now, spec.subnet, f"{spec.subnet}.1", labels)
+    network = Network(
+        id=world.engine.new_id(),
+        name=name,
+        driver="bridge",
+        created=world.now,
+        subnet=spec.subnet,
+        gateway=f"{spec.subnet}.1",
+        labels=labels,
+    )
     world.engine.networks[name] = network
     return network
 
@@ -237,7 +247,12 @@ def _build_labels(world: World, service: str) -> dict[str, str]:
 def _mark_running(world: World, network: Network, container: SimContainer, service: str, address: str) -> None:
     """Attach the container to the network, and mark it as running since the world began."""
     endpoint = NetworkEndpoint(
-        network.name, (container.name, service), world.engine.new_id(), address, address, build_mac_address(address)
+        network=network.name,
+        aliases=(container.name, service),
+        endpoint_id=world.engine.new_id(),
+        reserved=address,
+        address=address,
+        mac=build_mac_address(address),
     )
     container.endpoints[network.name] = endpoint
     container.network_mode = network.name
@@ -260,10 +275,10 @@ def _add_members(world: World, network: Network, next_address: Callable[[], str]
         container = world.register_container(
             _build_container_name(world, name),
             _find_image(world, "/pd:"),
-            _build_labels(world, name),
-            ContainerLimits(),
-            member,
-            "pd",
+            labels=_build_labels(world, name),
+            limits=ContainerLimits(),
+            process=member,
+            kind="pd",
         )
         container.command = (
             f"--name={name}",
@@ -298,10 +313,10 @@ def _add_stores(world: World, network: Network, next_address: Callable[[], str])
         container = world.register_container(
             _build_container_name(world, name),
             _find_image(world, "/tikv:"),
-            {**_build_labels(world, name), **spec.build_zone_label(i)},
-            limits,
-            node,
-            "store",
+            labels={**_build_labels(world, name), **spec.build_zone_label(i)},
+            limits=limits,
+            process=node,
+            kind="store",
         )
         container.command = (
             "--addr=0.0.0.0:20160",
@@ -363,10 +378,10 @@ def _add_load(world: World, network: Network, next_address: Callable[[], str]) -
     container = world.register_container(
         _build_container_name(world, name),
         _find_image(world, "go-ycsb"),
-        _build_labels(world, name),
-        ContainerLimits(),
-        process,
-        "load",
+        labels=_build_labels(world, name),
+        limits=ContainerLimits(),
+        process=process,
+        kind="load",
     )
     pd = ",".join(f"pd{i}:2379" for i in range(world.spec.members))
     container.command = (

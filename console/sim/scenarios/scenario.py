@@ -212,5 +212,5 @@ def _build_stage(table: _Table) -> Stage:
         loads=table.read_words("loads", choices=STAGE_LOADS),
         lasts_s=table.read_number("lasts_s", 1, 600),
         stores=int(table.read_number("stores", 1, 100, 3)),
-        control=table.read_flag("control", False),
+        control=table.read_flag("control", default=False),
     )

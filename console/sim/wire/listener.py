@@ -174,7 +174,7 @@ class PortListener:
                 return
             except OSError:  # out of file descriptors: the client gets no response, as with a real server
                 return
-            conn.setblocking(False)
+            conn.setblocking(False)  # noqa: FBT003 - positional-only
             if self.state is PortState.RESET or len(self._list_transports()) >= MAX_CONNECTIONS:
                 conn.close()
                 continue
@@ -218,7 +218,7 @@ class PortListener:
         self._listening_socket.listen(0)
         for _ in range(2):
             filler = socket.socket()
-            filler.setblocking(False)
+            filler.setblocking(False)  # noqa: FBT003 - positional-only
             with contextlib.suppress(OSError):
                 filler.connect((self.host, self.port))
             self._fillers.append(filler)
@@ -244,7 +244,7 @@ class PortListener:
                 else:
                     waiting_sockets.append(conn)
             for conn in waiting_sockets:
-                conn.setblocking(False)
+                conn.setblocking(False)  # noqa: FBT003 - positional-only
                 task = self._loop.create_task(self._accept_connection(conn))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
@@ -255,7 +255,7 @@ class PortListener:
 
 def _create_socket() -> socket.socket:
     server_socket = socket.socket()
-    server_socket.setblocking(False)
+    server_socket.setblocking(False)  # noqa: FBT003 - positional-only
     # SO_REUSEPORT lets the reserving and the listening socket share the port; only the listening one is served.
     server_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
     return server_socket

@@ -12,7 +12,6 @@ from random import SystemRandom
 
 from aiohttp import web
 
-from console.model.own_process import allow_files_for
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.pd.member import CLIENT_PORT, PdMember
 from console.sim.physics.store.numbers import STATUS_PORT, STORE_PORT
@@ -20,6 +19,7 @@ from console.sim.physics.store.store import StoreNode
 from console.sim.physics.world import World
 from console.sim.wire.pd.server import PdPort
 from console.sim.wire.tikv.server import StatusPort
+from console.util.own_process import allow_files_for
 
 from .clock import SimClock
 from .listener import PortListener

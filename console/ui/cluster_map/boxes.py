@@ -20,7 +20,7 @@ from itertools import pairwise
 
 from msgspec import Struct
 
-from console.model.component_status import Links, LinkState
+from console.model.health.component_status import Links, LinkState
 from console.ui.styled_text import Line, Span, clip, get_plain_text, measure_width, wrap
 
 from .canvas import INJECTED_MARK, LINE_STYLE, Canvas
@@ -114,7 +114,18 @@ def _plan_tiers(content: MapContent, columns: int, rows: int, tiers: int) -> Box
     left = rail + (columns - rail - in_row * width - (in_row - 1) * gap) // 2
     has_ring = ring_rows > 0 or tiers > 1
     top = (spare - used_rows) // 2
-    return BoxPlan(in_row, width, gap, left, top, region_rows, detail_rows, stem_rows, has_ring, frame_rows)
+    return BoxPlan(
+        in_row=in_row,
+        width=width,
+        gap=gap,
+        left=left,
+        top=top,
+        region_rows=region_rows,
+        detail_rows=detail_rows,
+        stem_rows=stem_rows,
+        has_ring=has_ring,
+        frame_rows=frame_rows,
+    )
 
 
 def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
@@ -135,11 +146,11 @@ def draw_boxes(canvas: Canvas, content: MapContent, plan: BoxPlan) -> None:
         _draw_bus(canvas, clients_row + 1, centres[: len(lower)], middle, is_above=True)
         _draw_rail(canvas, plan, range(pd_bus, clients_row + tier_rows + 1), centres[: len(lower)])
         _draw_double_ring(canvas, content, plan, range(link_row, link_row + tier_rows + 2))
-        _draw_tier(canvas, content, lower, plan, clients_row + 1, (Links.CLIENTS, Links.PD))
+        _draw_tier(canvas, content, nodes=lower, plan=plan, upper_bus=clients_row + 1, links=(Links.CLIENTS, Links.PD))
     elif plan.has_ring:
         ring_columns = range(plan.left - 1, plan.lefts[-1] + plan.width + 1)
         _draw_ring(canvas, content, ring_columns, range(link_row, clients_row + plan.frame_rows + 2))
-    _draw_tier(canvas, content, upper, plan, pd_bus, (Links.PD, Links.CLIENTS))
+    _draw_tier(canvas, content, nodes=upper, plan=plan, upper_bus=pd_bus, links=(Links.PD, Links.CLIENTS))
     if plan.frame_rows:
         _draw_application(canvas, content, plan, middle, clients_row)
         return
@@ -194,7 +205,7 @@ def _draw_tier(
         _draw_stem(canvas, centre, range(below + plan.stem_rows, below - 1, -1), node.get_link_state(links[1]))
     for (node, neighbour), left in zip(pairwise(nodes), plan.lefts, strict=False):
         canvas.draw_line(left + plan.width, top + 1, "─" * plan.gap)
-        _mark_peer_link(canvas, content, node, neighbour, left + plan.width + plan.gap // 2, top + 1)
+        _mark_peer_link(canvas, content, left=node, right=neighbour, x=left + plan.width + plan.gap // 2, y=top + 1)
 
 
 def _draw_rail(canvas: Canvas, plan: BoxPlan, rows: range, centres: Sequence[int]) -> None:
@@ -218,7 +229,7 @@ def _draw_double_ring(canvas: Canvas, content: MapContent, plan: BoxPlan, rows: 
     for x, corners, upper, lower in ends:
         for y in rows:
             canvas.draw_line(x, y, {rows[0]: corners[0], rows[-1]: corners[1]}.get(y, "│"))
-        _mark_peer_link(canvas, content, upper, lower, x, rows[len(rows) // 2])
+        _mark_peer_link(canvas, content, left=upper, right=lower, x=x, y=rows[len(rows) // 2])
 
 
 def _write_centred(canvas: Canvas, middle: int, y: int, pieces: Sequence[tuple[str, Line]]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from console.model.component_status import LinkState
+from console.model.health.component_status import LinkState
 from console.ui.styled_text import Line, Span, count_cells, merge_spans
 
 LINE_STYLE = "faint"

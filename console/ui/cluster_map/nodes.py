@@ -9,24 +9,24 @@ from msgspec import Struct
 
 from console.model.application import ApplicationPhase
 from console.model.cluster import Cluster
-from console.model.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
 from console.model.component import Role, natural_sort_key
-from console.model.component_health import (
+from console.model.health.cluster_status import ClusterStatus, build_cluster_status, evaluate_shown_regions
+from console.model.health.component_health import (
     ComponentHealth,
     Condition,
     evaluate_components,
     list_components,
     list_plain_servers,
 )
-from console.model.component_status import UNSEEN, ComponentStatus, Links, LinkState
-from console.model.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
-from console.model.text import pluralize
+from console.model.health.component_status import UNSEEN, ComponentStatus, Links, LinkState
+from console.model.health.region_health import FRESH_CHANGE_S, PeerState, RegionHealth, is_list_current
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.formatting import format_count, round_to_two_digits
 from console.ui.status_words import IMPACT_TONES, LoadState, find_load_state
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clean_text, cut, join_parts, line, measure_width
 from console.ui.vantage_words import choose_status_glyph, choose_status_tone
+from console.util.formatting import pluralize
 
 from .canvas import INJECTED_MARK
 
@@ -245,7 +245,14 @@ class MapReader:
                 detail = ("hot region", HOT_CELL[1])
         is_injected = name in self._injected
         return Node(
-            clean_text(name), (name,), cells, status, detail, component_status, is_injected, name == self._selected
+            title=clean_text(name),
+            stores=(name,),
+            cells=cells,
+            status=status,
+            detail=detail,
+            component_status=component_status,
+            is_injected=is_injected,
+            is_selected=name == self._selected,
         )
 
     def _list_region_cells(self, name: str) -> tuple[Span, ...]:
@@ -292,7 +299,16 @@ class MapReader:
             status = (f"{alike} {word}" if len(word) <= MAX_COUNTED_WORD or alike > 1 else word, tone)
             detail = (clean_text(unhealthy[0]) + (f" +{len(unhealthy) - 1}" if unhealthy[1:] else ""), tone)
         is_injected = not self._injected.isdisjoint(names)
-        return Node(clean_text(title), tuple(names), cells, status, detail, worst, is_injected, self._selected in names)
+        return Node(
+            title=clean_text(title),
+            stores=tuple(names),
+            cells=cells,
+            status=status,
+            detail=detail,
+            component_status=worst,
+            is_injected=is_injected,
+            is_selected=self._selected in names,
+        )
 
     def _describe_application(self) -> Span | None:
         application = self._cluster.application

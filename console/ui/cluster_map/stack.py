@@ -8,7 +8,7 @@ PD ● pd0 ★ pd1 ● pd2            peers
 
 from __future__ import annotations
 
-from console.model.component_status import Links
+from console.model.health.component_status import Links
 from console.ui.styled_text import clip, measure_width
 
 from .canvas import LINE_STYLE, Canvas
@@ -50,7 +50,14 @@ def draw_stack(canvas: Canvas, content: MapContent, rows: int) -> None:
         canvas.draw_line(right + 1 - len(_RIGHT_RAILS), y, _RIGHT_RAILS)
         if node is content.nodes[0]:
             canvas.draw_line(right, y, "┐")
-        _draw_box(canvas, node, left + len(_LEFT_RAIL), y, width - len(_LEFT_RAIL + _RIGHT_RAILS), title_width)
+        _draw_box(
+            canvas,
+            node,
+            left=left + len(_LEFT_RAIL),
+            y=y,
+            width=width - len(_LEFT_RAIL + _RIGHT_RAILS),
+            title_width=title_width,
+        )
         for link, x in ((Links.PD, left + 1), (Links.PEERS, right - 3), (Links.CLIENTS, right - 1)):
             canvas.mark_link(x, y, node.get_link_state(link))
     y = top + height

@@ -8,16 +8,18 @@ from textual import events
 from textual.timer import Timer
 
 from console.model.fault import Fault, InjectionRequest, Param, Preview
-from console.model.finite_number import MAX_DIGITS
-from console.model.private_text import hide_private
 from console.ui.messages import InjectRequested, Notice, PreviewRequested
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line, pad, wrap
 from console.ui.widgets.listing import Row
+from console.util.finite_number import MAX_DIGITS
+from console.util.private_text import hide_private
 
 from .base import Overlay
 
 LABEL_WIDTH = 14
-DURATION_PARAM = Param("duration", 300.0, 5.0, 600.0, "s", "the fault ends by itself after this time")
+DURATION_PARAM = Param(
+    "duration", default=300.0, low=5.0, high=600.0, unit="s", help="the fault ends by itself after this time"
+)
 PREVIEW_DELAY_S = 0.15  # so that typing "120" requests one preview, not three
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from console.model.fault import Outcome, Revert
-from console.model.private_text import hide_private
-from console.model.text import pluralize
 from console.model.view import RevertProgress
 from console.ui.formatting import format_seconds
 from console.ui.messages import ArmRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, draw_bar, line, wrap
 from console.ui.widgets.listing import Row
+from console.util.formatting import pluralize
+from console.util.private_text import hide_private
 
 from .base import Overlay
 from .command import Prompt
@@ -76,7 +76,7 @@ class RevertOverlay(Overlay):
         """The progress that the session reports, or the final results."""
         reported_progress = self.view.revert
         if self.results is not None:
-            return RevertProgress(len(self.results), len(self.results), self.results, True)
+            return RevertProgress(len(self.results), len(self.results), self.results, finished=True)
         return (
             reported_progress
             if reported_progress is not None and not reported_progress.finished

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from typing import cast
 
-from msgspec.structs import replace
-
-from console.model.cluster_level import list_reasons
-from console.model.cluster_status import Impact, build_cluster_status
 from console.model.diagnosis import (
     LASTED_BLANK,
     RULES_AUTHOR,
@@ -19,7 +15,8 @@ from console.model.diagnosis import (
     remove_delay,
 )
 from console.model.fault import Injection, InjectionState
-from console.model.text import clean_block, format_duration
+from console.model.health.cluster_level import list_reasons
+from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import View
 from console.model.vocabulary import FaultWord
 from console.ui.base_app import BaseApp
@@ -28,6 +25,9 @@ from console.ui.keys import Where, build_bindings
 from console.ui.messages import DecidingTestRequested, Notice
 from console.ui.styled_text import EMPTY_LINE, Line, Span, draw_bar, join_parts, line, measure_width, pad, wrap
 from console.ui.widgets.listing import Row
+from console.util.formatting import format_duration
+from console.util.safe_output import clean_block
+from console.util.structs import replace
 
 from .base import NAME_WIDTH, Pane
 from .faults import list_shown_injections

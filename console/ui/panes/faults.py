@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from console.model.fault import HIDDEN_TITLE, Injection, InjectionState, group_by_request
 from console.model.fault_outcome import FaultOutcome, build_outcome
-from console.model.text import format_duration
 from console.model.view import FaultEntry, View
 from console.model.vocabulary import FaultWord, Symptom
 from console.ui.keys import Where, build_bindings
@@ -24,6 +23,7 @@ from console.ui.styled_text import (
 )
 from console.ui.widgets.bars import build_disarmed_bar
 from console.ui.widgets.listing import Row, is_match
+from console.util.formatting import format_duration
 
 from .base import Pane
 

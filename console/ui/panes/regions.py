@@ -7,10 +7,10 @@ from collections import Counter
 from textual.reactive import reactive
 
 from console.model.cluster import Cluster, PdRegion
-from console.model.cluster_status import build_cluster_status, evaluate_shown_regions
 from console.model.component import natural_sort_key
-from console.model.health_problems import is_tombstone
-from console.model.region_health import (
+from console.model.health.cluster_status import build_cluster_status, evaluate_shown_regions
+from console.model.health.health_problems import is_tombstone
+from console.model.health.region_health import (
     FRESH_CHANGE_S,
     STALE_LIST_S,
     PeerState,
@@ -20,7 +20,6 @@ from console.model.region_health import (
     is_list_current,
     name_store,
 )
-from console.model.text import pluralize
 from console.model.view import View
 from console.tikv.region_responses import format_key
 from console.ui.formatting import format_age, format_count
@@ -31,6 +30,7 @@ from console.ui.styled_text import EMPTY_LINE, Line, Span, count_cells, draw_bar
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.vantage_words import choose_glyph, describe_pd_state
 from console.ui.widgets.listing import Listing, Row, is_match
+from console.util.formatting import pluralize
 
 MAX_STORE_ROWS = 8
 BAR_WIDTH = 20
@@ -46,11 +46,11 @@ _PEER_GLYPHS: dict[PeerState, Span] = {
 }
 _STATE_STYLES = {RegionState.NO_MAJORITY: "chip-bad", RegionState.NO_LEADER: "bad", RegionState.OK: "dim"}
 _STORE_COLUMNS = (
-    Column("name", "STORE", 8),
-    Column("state", "PD STATE", 12, 80),
-    Column("regions", "REGIONS", 7, 90, right=True),
-    Column("leaders", "LEADERS", 7, right=True),
-    Column("bar", "", BAR_WIDTH, 70),
+    Column("name", "STORE", width=8),
+    Column("state", "PD STATE", width=12, keep=80),
+    Column("regions", "REGIONS", width=7, keep=90, right=True),
+    Column("leaders", "LEADERS", width=7, right=True),
+    Column("bar", "", width=BAR_WIDTH, keep=70),
 )
 
 
@@ -133,9 +133,9 @@ class RegionTable(Listing):
         table = fit_grid(
             (
                 _fit_id_column(shown),
-                *(Column(f"@{name}", name, width) for name in stores),
-                Column("state", "STATE", 12),
-                Column("change", "LAST CHANGE", 20, 90),
+                *(Column(f"@{name}", name, width=width) for name in stores),
+                Column("state", "STATE", width=12),
+                Column("change", "LAST CHANGE", width=20, keep=90),
                 *_fit_minor_columns(shown),
             ),
             columns,
@@ -227,12 +227,14 @@ def _build_store_rows(view: View, columns: int) -> list[Row]:
 
 
 def _fit_id_column(shown: list[RegionHealth]) -> Column:
-    return fit_column(Column("id", "REGION", 7), [str(health.region.id) for health in shown], 20)
+    return fit_column(Column("id", "REGION", width=7), [str(health.region.id) for health in shown], 20)
 
 
 def _fit_minor_columns(shown: list[RegionHealth]) -> tuple[Column, Column]:
     keys = [format_key(health.region.start) for health in shown]
-    return fit_column(Column("start", "START KEY", 9, 50), keys, 28), Column("size", "SIZE", 9, 40, right=True)
+    return fit_column(Column("start", "START KEY", width=9, keep=50), keys, 28), Column(
+        "size", "SIZE", width=9, keep=40, right=True
+    )
 
 
 def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row]:
@@ -241,10 +243,10 @@ def _build_list(shown: list[RegionHealth], view: View, columns: int) -> list[Row
     table = fit_grid(
         (
             _fit_id_column(shown),
-            Column("state", "STATE", 12),
-            fit_column(Column("leader", "LEADER", 6), [h.leader or "" for h in shown], 24),
-            fit_column(Column("peers", "OTHER PEERS", 11, 95), [describe_other_peers(h) for h in shown], 44),
-            Column("change", "LAST CHANGE", 20, 90),
+            Column("state", "STATE", width=12),
+            fit_column(Column("leader", "LEADER", width=6), [h.leader or "" for h in shown], 24),
+            fit_column(Column("peers", "OTHER PEERS", width=11, keep=95), [describe_other_peers(h) for h in shown], 44),
+            Column("change", "LAST CHANGE", width=20, keep=90),
             *_fit_minor_columns(shown),
         ),
         columns,

@@ -6,24 +6,24 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from console.model.run_behaviour import format_number
-from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, Gauge
 from console.ui.formatting import format_clock, format_clock_tenths
 from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, wrap
 from console.ui.table import Cell, Column, fit_column, fit_grid
 from console.ui.widgets.listing import Listing, Row
+from console.util.formatting import pluralize
 
 STATUS_TONES = {"HYPOTHESIS_CONFIRMED": "ok", "HYPOTHESIS_REJECTED": "warn", "EXPERIMENT_FAILED": "bad"}
 LABEL_WIDTH = 12
 GAUGES_WIDTH = 74  # cells for the gauges where criteria are shown beside them
 MIN_CRITERIA_WIDTH = 36
 GAUGE_COLUMNS = (
-    Column("name", "", 11, 100),
-    Column("baseline", "BASELINE", 9, 90, right=True),
-    Column("live", "LIVE", 9, 95, right=True),
-    Column("delta", "DELTA", 9, 85, right=True),
-    Column("unit", "", 5, 80),
-    Column("limit", "STEADY STATE", 12, 70),
+    Column("name", "", width=11, keep=100),
+    Column("baseline", "BASELINE", width=9, keep=90, right=True),
+    Column("live", "LIVE", width=9, keep=95, right=True),
+    Column("delta", "DELTA", width=9, keep=85, right=True),
+    Column("unit", "", width=5, keep=80),
+    Column("limit", "STEADY STATE", width=12, keep=70),
 )
 _FINAL_MARKS = {True: ("PASS", "ok"), False: ("FAIL", "bad"), None: ("?   ", "warn")}
 _INTERIM_MARKS = {True: ("✓", "ok"), False: ("✗", "bad"), None: ("·", "dim")}

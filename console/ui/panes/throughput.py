@@ -5,16 +5,13 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 
-from msgspec.structs import replace
-
 from console.model.application_stats import is_serving
 from console.model.client_stats import find_shown_round
 from console.model.cluster import Cluster, Interval
-from console.model.cluster_status import build_cluster_status
 from console.model.experiment import ERROR_CLASSES, FAILED_AT_ONCE, OTHER_ERROR, TIMED_OUT
+from console.model.health.cluster_status import build_cluster_status
 from console.model.measures import measure_stores_p99_ms
 from console.model.reads import ReadRound
-from console.model.text import format_duration, pluralize
 from console.ui.formatting import (
     LATENCY_NOISE,
     OPS_NOISE,
@@ -45,6 +42,8 @@ from console.ui.widgets.chart import (
     read_mean_ms,
 )
 from console.ui.widgets.listing import Row
+from console.util.formatting import format_duration, pluralize
+from console.util.structs import replace
 
 from .base import Pane
 from .check_line import describe_check, draw_check_line

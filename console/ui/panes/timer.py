@@ -10,15 +10,15 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from console.model.cluster import name_vantage
-from console.model.cluster_status import build_cluster_status
 from console.model.fault_outcome import NOT_INJECTED, OVER_FIRST, REVERTED_FIRST
+from console.model.health.cluster_status import build_cluster_status
 from console.model.incident import Vantage
-from console.model.text import format_duration
 from console.model.view import Timer, View
 from console.ui.formatting import format_seconds
 from console.ui.styled_text import EMPTY_LINE, Line, Span, clip, fit_words, join_parts, line, pad, wrap
 from console.ui.widgets.large_digits import DIGIT_ROWS, draw_large_digits
 from console.ui.widgets.listing import Row
+from console.util.formatting import format_duration
 
 from .base import Pane
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from textual import events
 
-from console.model.cluster_status import build_cluster_status
 from console.model.component import PLAIN_ROLES, Role
-from console.model.component_health import list_components
-from console.model.component_status import Links
-from console.model.health_problems import find_health_problems
-from console.model.text import pluralize
+from console.model.health.cluster_status import build_cluster_status
+from console.model.health.component_health import list_components
+from console.model.health.component_status import Links
+from console.model.health.health_problems import find_health_problems
 from console.ui.cluster_map.boxes import draw_boxes, plan_boxes
 from console.ui.cluster_map.canvas import INJECTED_MARK, LINK_MARKS, Canvas
 from console.ui.cluster_map.nodes import (
@@ -24,6 +23,7 @@ from console.ui.cluster_map.stack import LABEL_ROWS, draw_stack
 from console.ui.styled_text import EMPTY_LINE, Line, join_parts, line
 from console.ui.vantage_words import choose_status_glyph
 from console.ui.widgets.listing import Row
+from console.util.formatting import pluralize
 
 from .topology_table import TopologyTable
 

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache, partial
 
-from msgspec.structs import replace
-
 from console.model.cluster import Cluster, Instance, Member, Probe, Store, name_vantage
 from console.model.component import PLAIN_ROLES, Role, natural_sort_key
-from console.model.component_health import list_components
 from console.model.failure_words import describe_failure
-from console.model.health_problems import find_health_problems
+from console.model.health.component_health import list_components
+from console.model.health.health_problems import find_health_problems
 from console.model.observation import Reach
 from console.model.view import View
 from console.tikv.names import find_role
@@ -41,38 +39,39 @@ from console.ui.vantage_words import (
     list_injected_kinds,
 )
 from console.ui.widgets.listing import Row, is_match
+from console.util.structs import replace
 
 from .base import Pane, build_empty_state
 
 BAR_WIDTH = 8  # cells
-_NAME_COLUMN = Column("name", "STORE", 5, 100)
-_HOST_COLUMN = Column("host", "HOST", 4, 86)
+_NAME_COLUMN = Column("name", "STORE", width=5, keep=100)
+_HOST_COLUMN = Column("host", "HOST", width=4, keep=86)
 MAX_HOST_WIDTH = 12
 MAX_PROBLEMS = 2  # lines
 _STORE_COLUMNS = (
-    Column("id", "ID", 3, 40, right=True),
-    Column("pd", "PD STATE", 12, 90),
-    Column("beat", "BEAT", 4, 85, right=True),
-    Column("docker", "DOCKER", 10, 88),
-    Column("probe", "PROBE", 15, 87),
-    Column("lead", "LEAD", 4, 70, right=True),
-    Column("balance", "BALANCE", BAR_WIDTH, 42),
-    Column("regions", "REGIONS", 7, 60, right=True),
-    Column("slow", "SLOW", 4, 30, right=True),
-    Column("cpu", "CPU", 5, 50, right=True),
-    Column("mem", "MEM", 5, 45, right=True),
-    Column("flow", "IN   OUT/s", 11, 35),
-    Column("address", "ADDRESS", 14, 10),
+    Column("id", "ID", width=3, keep=40, right=True),
+    Column("pd", "PD STATE", width=12, keep=90),
+    Column("beat", "BEAT", width=4, keep=85, right=True),
+    Column("docker", "DOCKER", width=10, keep=88),
+    Column("probe", "PROBE", width=15, keep=87),
+    Column("lead", "LEAD", width=4, keep=70, right=True),
+    Column("balance", "BALANCE", width=BAR_WIDTH, keep=42),
+    Column("regions", "REGIONS", width=7, keep=60, right=True),
+    Column("slow", "SLOW", width=4, keep=30, right=True),
+    Column("cpu", "CPU", width=5, keep=50, right=True),
+    Column("mem", "MEM", width=5, keep=45, right=True),
+    Column("flow", "IN   OUT/s", width=11, keep=35),
+    Column("address", "ADDRESS", width=14, keep=10),
 )
 _MEMBER_COLUMNS = (
-    Column("role", "ROLE", 8, 90),
-    Column("docker", "DOCKER", 10, 88),
-    Column("probe", "PROBE", 15, 87),
-    Column("others", "PEERS OK", 8, 80),
-    Column("names", "LEADER", 7, 40),
-    Column("term", "TERM", 5, 50, right=True),
-    Column("cpu", "CPU", 5, 30, right=True),
-    Column("mem", "MEM", 5, 25, right=True),
+    Column("role", "ROLE", width=8, keep=90),
+    Column("docker", "DOCKER", width=10, keep=88),
+    Column("probe", "PROBE", width=15, keep=87),
+    Column("others", "PEERS OK", width=8, keep=80),
+    Column("names", "LEADER", width=7, keep=40),
+    Column("term", "TERM", width=5, keep=50, right=True),
+    Column("cpu", "CPU", width=5, keep=30, right=True),
+    Column("mem", "MEM", width=5, keep=25, right=True),
 )
 NEAR_LIMIT_SHARE = 0.9  # share of the memory limit from which on the value is a warning
 COLUMN_NAMES = tuple(c.key for c in _STORE_COLUMNS)

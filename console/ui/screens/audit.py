@@ -7,21 +7,21 @@ from textual.app import ComposeResult
 
 from console.model.listed_rows import AuditEntry
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import format_utc, pluralize
 
 from .kinds import LoadedScreen
 
 AUDIT_COLUMNS = (
-    Column("seq", "ROW", 6, 90, right=True),
-    Column("at", "TIME (UTC)", 14, 80),
-    Column("action", "ACTION", 14, 100),
-    Column("actor", "ACTOR", 16, 60),
-    Column("text", "DETAILS", 20, 95),
+    Column("seq", "ROW", width=6, keep=90, right=True),
+    Column("at", "TIME (UTC)", width=14, keep=80),
+    Column("action", "ACTION", width=14, keep=100),
+    Column("actor", "ACTOR", width=16, keep=60),
+    Column("text", "DETAILS", width=20, keep=95),
 )
 MIN_ACTOR_COLUMNS = 100  # columns from which the list shows who did it
 _STYLE_BY_ACTION = {"refused": "warn", "inject": "info", "revert": "ok", "kill-switch": "bad", "approval": "accent"}
@@ -60,7 +60,7 @@ class AuditList(Listing):
             return [Row(EMPTY_LINE), Row(line((self.problem or "The audit log is empty.", "dim")))]
         fixed_columns = [c for c in AUDIT_COLUMNS[:-1] if columns >= MIN_ACTOR_COLUMNS or c.key != "actor"]
         room = columns - sum(c.width + 2 for c in fixed_columns) - 2
-        table = fit_grid((*fixed_columns, Column("text", "DETAILS", max(20, room), 95)), columns)
+        table = fit_grid((*fixed_columns, Column("text", "DETAILS", width=max(20, room), keep=95)), columns)
         rows = filter_rows((Row(table.build_row(_build_cells(e)), str(e.seq)) for e in self.entries), self.filter_text)
         return [Row(table.build_header()), *rows] if rows else [Row(line(("no row matches the filter", "dim")))]
 

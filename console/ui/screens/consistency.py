@@ -8,7 +8,6 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.consistency import CheckState, Operation, OperationOutcome, format_counts
-from console.model.private_text import hide_private
 from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
@@ -17,6 +16,7 @@ from console.ui.panes.throughput import ThroughputChart
 from console.ui.styled_text import EMPTY_LINE, Line, clip, join_parts, line, pad, wrap
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row
+from console.util.private_text import hide_private
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec.structs import replace
 from textual import on
 from textual.app import ComposeResult
 from textual.layout import Layout
@@ -23,6 +22,7 @@ from console.ui.panes.timer import DetectionTimer
 from console.ui.panes.topology import Topology
 from console.ui.terminal.error_boundary import ErrorBoundary
 from console.ui.widgets.listing import Listing
+from console.util.structs import replace
 
 from .base import ConsoleScreen
 from .kinds import PlayableScreen

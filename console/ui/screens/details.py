@@ -10,7 +10,7 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.cluster import Instance, Probe, name_vantage
-from console.model.component_health import list_plain_servers
+from console.model.health.component_health import list_plain_servers
 from console.model.view import ComponentDetails, UsageSeries, View
 from console.ui.formatting import format_age, format_bytes, format_milliseconds, format_optional
 from console.ui.host import BLANK_VIEW
@@ -38,9 +38,9 @@ RELOAD_PERIOD_S = 2.0
 USAGE_WIDTH = 46
 _LEAD_PATTERN = re.compile(r"(\[\d{4}/[^]]{1,40}\] )(\[[A-Z]{4,5}\])( \[[^] ]{1,60}:\d+\])?")
 VANTAGE_COLUMNS = (
-    Column("who", "VANTAGE POINT", 16, 100),
-    Column("says", "STATE", 16, 95),
-    Column("since", "AGE", 5, 80, right=True),
+    Column("who", "VANTAGE POINT", width=16, keep=100),
+    Column("says", "STATE", width=16, keep=95),
+    Column("since", "AGE", width=5, keep=80, right=True),
 )
 
 

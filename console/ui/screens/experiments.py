@@ -7,7 +7,6 @@ from textual.app import ComposeResult
 from textual.reactive import reactive
 
 from console.model.session_api import RefusedError
-from console.model.text import pluralize
 from console.model.view import ExperimentEntry, ExperimentRun, View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
@@ -17,16 +16,17 @@ from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import pluralize
 
 from .base import ConsoleScreen
 
 EXPERIMENT_COLUMNS = (
-    Column("name", "EXPERIMENT", 26, 100),
-    Column("type", "TYPE", 14, 60),
-    Column("scope", "SCOPE", 19, 70),
-    Column("failure", "FAILURE", 8, 50),
-    Column("targets", "TARGETS", 7, 40, right=True),
-    Column("title", "TITLE", 40, 90),
+    Column("name", "EXPERIMENT", width=26, keep=100),
+    Column("type", "TYPE", width=14, keep=60),
+    Column("scope", "SCOPE", width=19, keep=70),
+    Column("failure", "FAILURE", width=8, keep=50),
+    Column("targets", "TARGETS", width=7, keep=40, right=True),
+    Column("title", "TITLE", width=40, keep=90),
 )
 
 

@@ -16,7 +16,6 @@ from textual.reactive import reactive
 from console.model.cluster import Cluster, name_vantage
 from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Incident, Vantage
-from console.model.text import format_utc_minute, format_utc_second, pluralize
 from console.model.ticket import Ticket, TicketAct, TicketEntry, TicketState
 from console.model.view import View
 from console.ui.formatting import format_clock, format_clock_tenths, format_seconds
@@ -27,21 +26,22 @@ from console.ui.styled_text import EMPTY_LINE, Line, line, measure_width, pad, w
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import format_utc_minute, format_utc_second, pluralize
 
 from ..overlays.command import Prompt
 from .base import ConsoleScreen
 from .kinds import LoadedScreen
 
 TICKET_COLUMNS = (
-    Column("state", "", 11, 100),
-    Column("id", "TICKET", 10, 95),
-    Column("component", "COMPONENT", 16, 95),
-    Column("symptom", "SYMPTOM", 13, 80),
-    Column("said", "DIAGNOSIS", 16, 70),
-    Column("count", "COUNT", 5, 85, right=True),
-    Column("severity", "SEVERITY", 8, 50),
-    Column("last", "LAST (UTC)", 16, 75),
-    Column("first", "FIRST (UTC)", 16, 30),
+    Column("state", "", width=11, keep=100),
+    Column("id", "TICKET", width=10, keep=95),
+    Column("component", "COMPONENT", width=16, keep=95),
+    Column("symptom", "SYMPTOM", width=13, keep=80),
+    Column("said", "DIAGNOSIS", width=16, keep=70),
+    Column("count", "COUNT", width=5, keep=85, right=True),
+    Column("severity", "SEVERITY", width=8, keep=50),
+    Column("last", "LAST (UTC)", width=16, keep=75),
+    Column("first", "FIRST (UTC)", width=16, keep=30),
 )
 _STATE_CELLS: dict[TicketState, Cell] = {
     TicketState.OPEN: ("● open", "bad"),
@@ -198,18 +198,18 @@ class NotePrompt(Prompt):
 
 def _list_columns(cluster: Cluster) -> tuple[Column, ...]:
     return (
-        Column("state", "", 9, 100),
-        Column("id", "INCIDENT", 10, 90),
-        Column("component", "COMPONENT", 16, 95),
-        Column("ticket", "TICKET", 13, 88),
-        Column("said", "DIAGNOSIS", 20, 85),
-        Column("began", "BEGAN", 7, 80, right=True),
-        Column("over", "ENDED", 7, 60, right=True),
+        Column("state", "", width=9, keep=100),
+        Column("id", "INCIDENT", width=10, keep=90),
+        Column("component", "COMPONENT", width=16, keep=95),
+        Column("ticket", "TICKET", width=13, keep=88),
+        Column("said", "DIAGNOSIS", width=20, keep=85),
+        Column("began", "BEGAN", width=7, keep=80, right=True),
+        Column("over", "ENDED", width=7, keep=60, right=True),
         *(
-            Column(v.value, name_vantage(v.value, cluster).upper(), 8, 70 - n, right=True)
+            Column(v.value, name_vantage(v.value, cluster).upper(), width=8, keep=70 - n, right=True)
             for n, v in enumerate(Vantage)
         ),
-        Column("findings", "FINDINGS", 8, 20, right=True),
+        Column("findings", "FINDINGS", width=8, keep=20, right=True),
     )
 
 

@@ -6,24 +6,24 @@ from textual.app import ComposeResult
 
 from console.model.listed_rows import Kpi, KpiResult
 from console.model.session_api import UnavailableError
-from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.chart import draw_sparkline
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import pluralize
 
 from .kinds import LoadedScreen
 
 WINDOW_DAYS = (1, 7, 30, 90)  # days
 KPI_COLUMNS = (
-    Column("result", "", 7, 100),
-    Column("name", "FIGURE", 28, 100),
-    Column("value", "VALUE", 11, 100, right=True),
-    Column("target", "TARGET", 10, 80, right=True),
-    Column("course", "TREND", 14, 90),
-    Column("n", "SAMPLE", 18, 50),
+    Column("result", "", width=7, keep=100),
+    Column("name", "FIGURE", width=28, keep=100),
+    Column("value", "VALUE", width=11, keep=100, right=True),
+    Column("target", "TARGET", width=10, keep=80, right=True),
+    Column("course", "TREND", width=14, keep=90),
+    Column("n", "SAMPLE", width=18, keep=50),
 )
 _STYLE_BY_RESULT = {KpiResult.PASS: "ok", KpiResult.FAIL: "bad", KpiResult.NO_DATA: "dim", KpiResult.COUNT: "dim"}
 

@@ -59,13 +59,13 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
             self.refresh_chrome()
 
     def on_screen_resume(self) -> None:
-        self._set_watching(True)
+        self._set_watching(is_watching=True)
 
     def on_screen_suspend(self) -> None:
-        self._set_watching(False)
+        self._set_watching(is_watching=False)
 
     def on_unmount(self) -> None:
-        self._set_watching(False)
+        self._set_watching(is_watching=False)
 
     def _set_watching(self, is_watching: bool) -> None:
         if self.console.session is not None and is_watching != self._is_watching:
@@ -107,6 +107,6 @@ class RegionsScreen(PlayableScreen, inherit_bindings=False):
     def go_back(self) -> None:
         """Close the text about a region first, then go back as on every screen."""
         if self._text.display:
-            self._show_text(False)
+            self._show_text(is_shown=False)
         else:
             super().go_back()

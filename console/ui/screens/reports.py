@@ -11,7 +11,6 @@ from textual.app import ComposeResult
 from console.model.experiment import shorten_status
 from console.model.listed_rows import Comparison, ComparisonRow, ReportEntry
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc_minute, pluralize
 from console.ui.formatting import format_count
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
@@ -22,20 +21,21 @@ from console.ui.table import Cell, Column, Grid, fit_column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.chart import BLOCK_GLYPHS
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import format_utc_minute, pluralize
 
 from .kinds import LoadedScreen
 
 MAX_NAME_WIDTH = 30
 _STYLE_BY_CHANGE = {True: "ok", False: "bad", None: "dim"}
 REPORT_COLUMNS = (
-    Column("mark", "", 1, 100),
-    Column("when", "BEGAN (UTC)", 16, 90),
-    Column("status", "STATUS", 11, 100),
-    Column("rollback", "ROLLBACK", 8, 85),
-    Column("detected", "DETECT", 8, 70, right=True),
-    Column("recovered", "RECOVER", 8, 65, right=True),
-    Column("mode", "MODE", 9, 50),
-    Column("experiment", "EXPERIMENT", 30, 95),
+    Column("mark", "", width=1, keep=100),
+    Column("when", "BEGAN (UTC)", width=16, keep=90),
+    Column("status", "STATUS", width=11, keep=100),
+    Column("rollback", "ROLLBACK", width=8, keep=85),
+    Column("detected", "DETECT", width=8, keep=70, right=True),
+    Column("recovered", "RECOVER", width=8, keep=65, right=True),
+    Column("mode", "MODE", width=9, keep=50),
+    Column("experiment", "EXPERIMENT", width=30, keep=95),
 )
 _STYLE_BY_ROLLBACK = {"COMPLETE": "ok", "PARTIAL": "warn", "FAILED": "bad"}
 
@@ -75,14 +75,14 @@ def shrink_series(series: Sequence[float | None], room: int) -> list[float | Non
 
 
 def _build_table(rows: Sequence[ComparisonRow], columns: int) -> list[Line]:
-    names = fit_column(Column("name", "", 16, 100), [r.name for r in rows], MAX_NAME_WIDTH)
+    names = fit_column(Column("name", "", width=16, keep=100), [r.name for r in rows], MAX_NAME_WIDTH)
     room = max(12, (columns - names.width - 4) // 3 - 1)
     table = fit_grid(
         (
             names,
-            Column("first", "FIRST", room, 95),
-            Column("second", "SECOND", room, 95),
-            Column("difference", "SECOND - FIRST", min(room, 22), 90),
+            Column("first", "FIRST", width=room, keep=95),
+            Column("second", "SECOND", width=room, keep=95),
+            Column("difference", "SECOND - FIRST", width=min(room, 22), keep=90),
         ),
         columns,
         2,

@@ -7,22 +7,22 @@ from textual.app import ComposeResult
 
 from console.model.listed_rows import FoundIn, SearchResult
 from console.model.session_api import UnavailableError
-from console.model.text import format_utc_minute, pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.markdown import render_markdown
 from console.ui.styled_text import EMPTY_LINE, Line, line, wrap
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.themes import find_style_sheets
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import format_utc_minute, pluralize
 
 from .base import ConsoleScreen
 
 RESULT_COLUMNS = (
-    Column("where", "SOURCE", 10, 100),
-    Column("name", "NAME", 12, 90),
-    Column("at", "TIME (UTC)", 16, 40),
-    Column("title", "TITLE", 24, 80),
-    Column("text", "TEXT", 20, 95),
+    Column("where", "SOURCE", width=10, keep=100),
+    Column("name", "NAME", width=12, keep=90),
+    Column("at", "TIME (UTC)", width=16, keep=40),
+    Column("title", "TITLE", width=24, keep=80),
+    Column("text", "TEXT", width=20, keep=95),
 )
 _SCREEN_BY_SOURCE = {FoundIn.TICKET: "incidents", FoundIn.HISTORY: "incidents", FoundIn.REPORT: "reports"}
 
@@ -64,7 +64,7 @@ class FoundList(Listing):
         if not self.found:
             return [Row(EMPTY_LINE), Row(line((self.message, "dim")))]
         used_columns = sum(c.width for c in RESULT_COLUMNS[:-1]) + 2 * len(RESULT_COLUMNS)
-        wide = Column("text", "TEXT", max(20, columns - used_columns), 95)
+        wide = Column("text", "TEXT", width=max(20, columns - used_columns), keep=95)
         table = fit_grid((*RESULT_COLUMNS[:-1], wide), columns)
         return [
             Row(table.build_header()),

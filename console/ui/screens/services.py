@@ -5,19 +5,19 @@ from __future__ import annotations
 from textual.app import ComposeResult
 
 from console.model.listed_rows import ServiceState, ServiceStatus
-from console.model.text import pluralize
 from console.ui.keys import Where, build_bindings
 from console.ui.styled_text import EMPTY_LINE, Line, line
 from console.ui.table import Cell, Column, fit_grid
 from console.ui.widgets.listing import Listing, Row, filter_rows
+from console.util.formatting import pluralize
 
 from .kinds import LoadedScreen
 
 SERVICE_COLUMNS = (
-    Column("standing", "STATE", 16, 100),
-    Column("name", "SERVICE", 11, 95),
-    Column("since", "DURATION", 8, 80, right=True),
-    Column("detail", "DETAILS", 30, 60),
+    Column("standing", "STATE", width=16, keep=100),
+    Column("name", "SERVICE", width=11, keep=95),
+    Column("since", "DURATION", width=8, keep=80, right=True),
+    Column("detail", "DETAILS", width=30, keep=60),
 )
 _STATE_CELLS: dict[ServiceState, Cell] = {
     ServiceState.UP: ("● up", "ok"),

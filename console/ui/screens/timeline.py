@@ -5,13 +5,13 @@ from __future__ import annotations
 from textual.app import ComposeResult
 from textual.reactive import reactive
 
-from console.model.text import pluralize
 from console.model.view import View
 from console.ui.host import BLANK_VIEW
 from console.ui.keys import Where, build_bindings
 from console.ui.panes.strip import build_event_line, filter_events
 from console.ui.styled_text import Line, line
 from console.ui.widgets.log_listing import LogEntry, LogListing
+from console.util.formatting import pluralize
 
 from .base import ConsoleScreen
 

@@ -184,7 +184,7 @@ class Board(ErrorBoundary):
     def render_line(self, y: int) -> Strip:
         """Return one row in Textual's form."""
         if y >= len(self._rows):
-            return Strip.blank(self.size.width, self._get_line_style("t", False))
+            return Strip.blank(self.size.width, self._get_line_style("t", lit=False))
         width = self.size.width  # after a new layout, Textual asks for rows before the board has built them anew
         return Strip(self._build_segments(y, pad(self._rows[y], width)), width)
 

@@ -10,10 +10,10 @@ from msgspec import Struct
 
 from console.model.client_stats import MIN_NORMAL_SHARE
 from console.model.cluster import Interval
-from console.model.text import format_duration
 from console.model.throughput_series import Loss, ThroughputSeries
 from console.ui.formatting import format_axis_number, format_clock, round_to_two_digits
 from console.ui.styled_text import Line, Span, merge_spans
+from console.util.formatting import format_duration
 
 BLOCK_GLYPHS = " ▁▂▃▄▅▆▇█"
 MARK_STYLES = {"fault": "act", "detected": "warn", "reverted": "info", "recovered": "info"}

@@ -9,7 +9,7 @@ from textual import events
 from textual.message import Message
 from textual.reactive import reactive
 
-from console.model.cluster_status import Impact, build_cluster_status
+from console.model.health.cluster_status import Impact, build_cluster_status
 from console.model.view import Mode, View
 from console.ui.formatting import format_age, format_clock, round_to_two_digits, shorten_number
 from console.ui.host import BLANK_VIEW
@@ -209,7 +209,9 @@ class Header(Board):
     def rebuild(self) -> None:
         if not self.is_mounted or not self.size.width:
             return
-        all_parts = build_header_parts(self.view, self.connected, self.failed, self.quiet, self.read_only, self._clock)
+        all_parts = build_header_parts(
+            self.view, self.connected, failed=self.failed, quiet=self.quiet, read_only=self.read_only, clock=self._clock
+        )
         self.paint(
             [compose_header(all_parts, "kill" if has_active_faults(self.view) else "kill-idle", self.size.width)]
         )

@@ -231,7 +231,14 @@ class Listing(Board, can_focus=True):
         shown_lines = [r.drawn for r in self._all_rows[self.first_row : self.first_row + height]]
         border = (self.build_heading(), self.build_status(), self.build_footer())
         state = _DrawnState(
-            shown_lines, size, border, self.first_row, at, len(self._all_rows), self.shows_focus, self.app.theme
+            shown=shown_lines,
+            size=size,
+            border=border,
+            first=self.first_row,
+            cursor_index=at,
+            rows=len(self._all_rows),
+            lit=self.shows_focus,
+            theme=self.app.theme,
         )
         if self._drawn_state is not None and self._drawn_state[0] is self._rows and before == state:
             return  # the widget shows this already
@@ -336,7 +343,7 @@ class Listing(Board, can_focus=True):
 
     def action_bottom(self) -> None:
         if self.follows_end:
-            self.set_follow(True)
+            self.set_follow(follow=True)
         self.move_cursor(len(self._all_rows))
 
     def action_home(self) -> None:

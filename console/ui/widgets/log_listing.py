@@ -168,10 +168,10 @@ class LogListing(Listing):
             self._anchor = None
             if self._resumes:
                 self._resumes = False
-                self.set_follow(True)
+                self.set_follow(follow=True)
         elif self.follow:
             self._resumes = True
-            self.set_follow(False)
+            self.set_follow(follow=False)
         self.redraw()
         self.refresh()
 

@@ -267,10 +267,10 @@ ORDERS: list[tuple[str, str, Callable[[str, Any], Answer]]] = [
         "POST",
         r"/schedulers()",
         lambda _, body: (
-            _evict_leaders(int(body["store_id"])) if "store_id" in body else _set_shuffle(body["name"], True)
+            _evict_leaders(int(body["store_id"])) if "store_id" in body else _set_shuffle(body["name"], runs=True)
         ),
     ),
-    ("DELETE", r"/schedulers/((?:shuffle|random)-.*)", lambda name, _: _set_shuffle(name, False)),
+    ("DELETE", r"/schedulers/((?:shuffle|random)-.*)", lambda name, _: _set_shuffle(name, runs=False)),
     ("DELETE", rf"/schedulers/{EVICT_SCHEDULER}-(\d+)", lambda store, _: _stop_eviction(int(store))),
     ("POST", r"/config\?ttlSecond=(\d+)", lambda seconds, body: _set_limits(int(seconds), body)),
     ("POST", r"/config()", lambda _path, _: (200, "The config is updated.")),

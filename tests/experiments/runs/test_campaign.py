@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from console.experiments.campaign_file import check_campaign
 from console.experiments.chaoslib_journal import build_journal
@@ -20,12 +19,13 @@ from console.experiments.run_state import RunState
 from console.experiments.runs import campaign
 from console.experiments.runs.campaign import CampaignError, CampaignListener, CampaignRunner
 from console.model.campaign import Campaign, CampaignState, ItemState
-from console.model.cluster_level import Level
 from console.model.experiment import Experiment, Run, Sample, Status
 from console.model.fault import Outcome
+from console.model.health.cluster_level import Level
 from console.reports.campaign_report import CampaignRecord, build_report, choose_exit_code, describe_trend, to_data
 from console.storage import Database, campaigns, runs
 from console.storage.campaigns import StoredCampaign
+from console.util.structs import replace
 from tests import unhurried
 from tests.experiments.served import build_short_experiment, open_runner
 

@@ -7,10 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.experiments.runs.follow_up import SHARED_FILES, build_ci_script, copy_to_outbox
 from console.model.experiment import GateResult, Run
+from console.util.structs import replace
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 
@@ -42,10 +42,16 @@ def test_only_reports_with_passed_gates_reach_the_outbox(run: Run, tmp_path: Pat
     folder.mkdir(parents=True)
     for name in SHARED_FILES:
         (folder / name).write_text(name)
-    closed = replace(run, gates=(GateResult("rollback", True, False, "it is not back"),))
+    closed = replace(run, gates=(GateResult("rollback", mandatory=True, passed=False, message="it is not back"),))
     assert not copy_to_outbox(closed, folder, tmp_path / "outbox")
     assert not copy_to_outbox(replace(run, gates=()), folder, tmp_path / "outbox")
     assert not (tmp_path / "outbox").exists()
-    held = replace(run, gates=(GateResult("rollback", True, True, ""), GateResult("other", False, False, "")))
+    held = replace(
+        run,
+        gates=(
+            GateResult("rollback", mandatory=True, passed=True, message=""),
+            GateResult("other", mandatory=False, passed=False, message=""),
+        ),
+    )
     assert copy_to_outbox(held, folder, tmp_path / "outbox")
     assert {p.name for p in (tmp_path / "outbox" / run.id).iterdir()} == set(SHARED_FILES)

@@ -11,7 +11,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from msgspec.structs import replace
 
 from console.experiments.run_state import RunState
 from console.experiments.runs import experiment as running
@@ -22,6 +21,7 @@ from console.model.fault import Outcome
 from console.model.session_api import RefusedError
 from console.session.live import Session
 from console.storage import Database, StorageError, audit
+from console.util.structs import replace
 
 HOME_FOLDER = Path("/nowhere")
 ONE_TARGET, MANY_TARGETS = "tier-client", "domain-n-2"
@@ -90,12 +90,12 @@ class Execution:
         if self.error is not None:
             raise self.error
         gates = (
-            GateResult("Rollback Complete", True, True, "COMPLETE"),
-            GateResult("Repeatability", False, True, "again"),
+            GateResult("Rollback Complete", mandatory=True, passed=True, message="COMPLETE"),
+            GateResult("Repeatability", mandatory=False, passed=True, message="again"),
         )
         return Run(
             "r1", e, Status.CONFIRMED, Outcome.COMPLETE, "so it was", "lab", "LIVE", 0.0, 1.0,
-            verdicts=(CriterionVerdict("stores >= 2", "3", True),), gates=gates,
+            verdicts=(CriterionVerdict("stores >= 2", "3", passed=True),), gates=gates,
         )  # fmt: skip
 
 

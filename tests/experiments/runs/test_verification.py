@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.main import run as command
 from console.experiments.chaoslib_journal import build_journal
@@ -21,6 +20,7 @@ from console.model.observation import Reach
 from console.platforms.docker.lab import _parse_time
 from console.storage import Database, audit, runs, started_runs
 from console.storage.journal import Journal
+from console.util.structs import replace
 from tests.experiments.test_protocol import FakeWorld, run_experiment
 
 RUN_LOCATION = started_runs.RunLocation("lab", "LIVE", "lab/1", "console 1", "")

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 
-from msgspec.structs import replace
-
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.fact import FactSources
 from console.model.diagnosis import Advice, AttachedFile
@@ -14,6 +12,7 @@ from console.session.run_reports import Reports
 from console.session.text_search import TextSearch
 from console.session.tickets import Tickets
 from console.settings import Settings
+from console.util.structs import replace
 from tests.ui import fakes
 
 

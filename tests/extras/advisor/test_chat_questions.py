@@ -1,11 +1,11 @@
 """Test the chats' commands as questions to the advisor."""
 
 import pytest
-from msgspec.structs import replace
 
 from console.extras.advisor.advisor import Advisor, Conversations
 from console.extras.advisor.prompts import translate_question
 from console.settings import Settings
+from console.util.structs import replace
 
 from .grounds import ask_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer
 

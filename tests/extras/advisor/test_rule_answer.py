@@ -7,15 +7,14 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from msgspec.structs import replace
 
 from console.extras.advisor.advisor import Advisor, Conversations, is_cluster_needed
 from console.extras.advisor.grounding import PROPOSABLE_COMMANDS
 from console.extras.advisor.service import build_offline_advisor
-from console.model.cluster_level import Level
 from console.model.diagnosis import DiagnosisStatus
 from console.model.fault import InjectionState
 from console.model.fault_catalogue import FAULTS
+from console.model.health.cluster_level import Level
 from console.model.listed_rows import FoundIn, ReportEntry, SearchResult
 from console.model.ticket import Ticket
 from console.model.view import View
@@ -24,6 +23,7 @@ from console.settings import Settings
 from console.storage.database import open_database
 from console.ui.commands import Problem, parse_command
 from console.ui.keys import list_command_keys
+from console.util.structs import replace
 from tests.ui import fakes
 
 from .grounds import ask_advisor, build_advisor, build_diagnosed_view, build_fact_sources, wait_for_answer

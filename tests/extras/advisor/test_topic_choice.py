@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.extras.advisor.example_index import (
     MANUAL_TOPIC,
@@ -17,6 +16,7 @@ from console.extras.advisor.topic_choice import choose_topic
 from console.extras.advisor.topics import QUESTION_TOPICS
 from console.extras.advisor.wording import parse_question
 from console.extras.assessment.question_file import QUESTION_GROUPS, load_worlds
+from console.util.structs import replace
 from tests.ui import fakes
 
 MAX_SHARED_WORDS = 0.75  # of an example and a question of the evaluation, from which on they count as the same

@@ -6,7 +6,6 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.extras.drills.other_terminal import (
     EXCHANGE_FOLDER,
@@ -17,6 +16,7 @@ from console.extras.drills.other_terminal import (
     serve_drill,
 )
 from console.model.view import DrillSheet
+from console.util.structs import replace
 
 
 class Drill:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
 
 from console.model.view import DrillEntry
+from console.util.structs import replace
 from tests.ui import fakes
 from tests.ui.driving import open_app
 

@@ -7,7 +7,6 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.cli.common import wait_until_observed
 from console.extras.watch.alerts.other_causes import AuditAlerts
@@ -17,6 +16,7 @@ from console.session.factory import open_session
 from console.session.options import Options
 from console.settings import Settings
 from console.sim.server import SimServer
+from console.util.structs import replace
 from tests.faults.journal_file import kill_watchdog
 
 

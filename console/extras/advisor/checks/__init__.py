@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from console.model.text import clean_line, escape_markdown, redact_secrets
+from console.util.safe_output import clean_line, escape_markdown
+from console.util.secrets import redact_secrets
 
 CRITICAL = "critical"
 WARNING = "warning"

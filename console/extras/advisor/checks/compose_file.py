@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from console.boundary.shapes import read_list, read_mapping
-from console.model.redaction import redact_shapes
-from console.model.secret_names import is_secret_name
 from console.observe.instance_facts import ALLOW_LABEL
+from console.util.redaction import redact_shapes
+from console.util.secret_names import is_secret_name
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 

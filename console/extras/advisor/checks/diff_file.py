@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from console.model.text import clean_line, redact_secrets
+from console.util.safe_output import clean_line
+from console.util.secrets import redact_secrets
 
 from . import CRITICAL, NOTE, UNREAD, WARNING, Weakness
 from .compose_file import check_port
@@ -115,10 +116,10 @@ def parse_changes(text: str) -> Iterator[ChangedLine]:
         elif (hunk := _HUNK_LINE.match(line)) is not None:
             at = int(hunk[1])
         elif line.startswith("+"):
-            yield ChangedLine(file, at, line[1:], True, key if is_item else "")
+            yield ChangedLine(file, at, line[1:], added=True, list_key=key if is_item else "")
             at += 1
         elif line.startswith("-") and not line.startswith("---"):
-            yield ChangedLine(file, at, line[1:], False, key if is_item else "")
+            yield ChangedLine(file, at, line[1:], added=False, list_key=key if is_item else "")
         elif line.startswith(" "):
             at += 1
 

@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec import Struct
 
-from console.model.text import clean_line, pluralize
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
 
 FATAL = "FATAL"
 PANIC = "PANIC"

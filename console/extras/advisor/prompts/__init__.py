@@ -10,6 +10,7 @@ from typing import Literal
 import msgspec
 
 from console.boundary import caps, toml_text
+from console.util.structs import replace
 
 PROMPT_FOLDER = Path(__file__).parent
 DEFAULT_MODE = "answer"
@@ -54,7 +55,7 @@ def read_mode(path: Path) -> AdviceMode:
         raise ModeError(f"{path.name}: {error}") from error
     if mode.version < 1 or not 20 <= mode.words <= 2000:
         raise ModeError(f"{path.name}: version is 1 or more, words 20 to 2000")
-    return msgspec.structs.replace(mode, name=path.stem)
+    return replace(mode, name=path.stem)
 
 
 @cache

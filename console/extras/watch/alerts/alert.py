@@ -13,8 +13,8 @@ from console.boundary.secret_reference import MissingSecretError, resolve_secret
 from console.diagnose.pipeline import DiagnosedIncident
 from console.model.diagnosis import SEVERITIES
 from console.model.incident import Incident
-from console.model.text import clean_block, clean_line
 from console.settings import AlertRoute
+from console.util.safe_output import clean_block, clean_line
 
 from .register import AlertRegister, LastAlert
 
@@ -125,7 +125,16 @@ class IncidentAlerts:
 
     def _build_end(self, key: str, last_alert: LastAlert, text: str, wall: float) -> Alert:
         title = f"{self._place}ended: {last_alert.fault} of {last_alert.component}"
-        return Alert(key, Phase.OVER, last_alert.severity, last_alert.fault, last_alert.component, title, text, wall)
+        return Alert(
+            key=key,
+            phase=Phase.OVER,
+            severity=last_alert.severity,
+            fault=last_alert.fault,
+            component=last_alert.component,
+            title=title,
+            text=text,
+            at=wall,
+        )
 
     def _has_returned(self, incident: Incident, now: float) -> bool:
         """Return whether an incident whose end was reported has returned."""

@@ -15,9 +15,10 @@ from typing import Any
 from msgspec import to_builtins
 
 from console.boundary.web_api import ApiError, call_api
-from console.model.text import clean_line, redact_known_secrets
 from console.reports.markup import align_tables
 from console.settings import AlertRoute
+from console.util.safe_output import clean_line
+from console.util.secrets import redact_known_secrets
 
 from .alert import Alert, Phase, RouteError, resolve_address
 
@@ -164,7 +165,14 @@ def deliver_report(address: str, title: str, text: str, files: Sequence[Path] = 
         _append_line(Path(rest).expanduser(), {"title": title, "text": text, "at": time.time()})
     else:
         shown_text = text if kind in ("mailto", "mailtos") else align_tables(text)
-        _send_notification(address, title, shown_text, apprise.NotifyType.INFO, apprise.NotifyFormat.MARKDOWN, files)
+        _send_notification(
+            address,
+            title,
+            text=shown_text,
+            kind=apprise.NotifyType.INFO,
+            form=apprise.NotifyFormat.MARKDOWN,
+            files=files,
+        )
 
 
 def _send_notification(

@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from console.model.cluster import Cluster
-from console.model.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
-from console.model.health_problems import HealthProblem
+from console.model.health.cluster_level import LOST_MAJORITY, UNKNOWN_STATE, find_reasons, list_open
+from console.model.health.health_problems import HealthProblem
 from console.model.incident import Incident
-from console.model.text import clean_line
 from console.model.ticket import Ticket, TicketState
 from console.settings import AlertRoute
 from console.storage import Database, StorageError, audit, tickets
 from console.storage.audit import AuditRow
 from console.storage.audit_rows import JOB_ACTION, parse_data
+from console.util.safe_output import clean_line
 
 from .alert import Alert, Phase, build_text, should_send
 from .register import AlertRegister
@@ -103,7 +103,9 @@ class Escalation:
             self._register.end_incident(key)
             return
         title = f"ended: {ticket.id}, {_get_fault(ticket)} of {ticket.component}"
-        end_alert = _build_alert(ticket, Phase.OVER, title, f"It is {ticket.state.value}.", self._wall(), key)
+        end_alert = _build_alert(
+            ticket, Phase.OVER, title, text=f"It is {ticket.state.value}.", at=self._wall(), key=key
+        )
         await asyncio.to_thread(self._router.queue_alert, end_alert)
 
 
@@ -118,14 +120,14 @@ def _get_fault(ticket: Ticket) -> str:
 def _build_alert(ticket: Ticket, phase: Phase, title: str, text: str, at: float, key: str = "") -> Alert:
     component = ticket.component
     return Alert(
-        key or _build_key(ticket),
-        phase,
-        ticket.severity,
-        _get_fault(ticket),
-        component,
-        clean_line(title, 200),
-        text,
-        at,
+        key=key or _build_key(ticket),
+        phase=phase,
+        severity=ticket.severity,
+        fault=_get_fault(ticket),
+        component=component,
+        title=clean_line(title, 200),
+        text=text,
+        at=at,
     )
 
 
@@ -168,7 +170,17 @@ class AuditAlerts:
             return None
         key = f"{self._project}/audit/{row.seq}"
         title = f"{self._project}: {title}"
-        return Alert(key, Phase.BEGAN, severity, kind, "", title, text, row.at_wall, has_end=False)
+        return Alert(
+            key=key,
+            phase=Phase.BEGAN,
+            severity=severity,
+            fault=kind,
+            component="",
+            title=title,
+            text=text,
+            at=row.at_wall,
+            has_end=False,
+        )
 
 
 class ProblemAlerts:

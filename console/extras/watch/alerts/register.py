@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field, to_builtins
 
-from console.model.data_folder import refuse_link
+from console.util.data_folder import refuse_link
 
 LOG = logging.getLogger(__name__)
 MAX_AGE_S = 7 * 86400.0

@@ -11,11 +11,11 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
-from console.model.text import clean_line
 from console.settings import AlertRoute
 from console.storage.watch_news import UnsentAlert
+from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .alert import INCIDENT_SOURCE, Alert, Phase, RouteError, resolve_address, should_send
 from .delivery import DeliveryError, deliver_alert

@@ -12,8 +12,8 @@ from console.boundary import caps, json_text
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.signed_request import Reply, RequestMemory, check_ed25519, check_time, lower_header_names
 from console.boundary.web_api import ApiError, call_api
-from console.model.text import clean_line
 from console.settings import DiscordSettings as Settings
+from console.util.safe_output import clean_line
 
 from .context import ChatRequest, LateAnswers
 from .slash_commands import SlashCommand, SlashCommands

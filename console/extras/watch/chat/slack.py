@@ -11,8 +11,8 @@ from urllib.parse import parse_qs
 
 from console.boundary.signed_request import Reply, RequestMemory, check_hmac, check_time, lower_header_names
 from console.boundary.web_api import ApiError, call_api
-from console.model.text import clean_line
 from console.settings import SlackSettings as Settings
+from console.util.safe_output import clean_line
 
 from .context import ChatRequest, LateAnswers
 from .discord import format_code_block

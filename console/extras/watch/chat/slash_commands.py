@@ -11,8 +11,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from msgspec import Struct
 
-from console.model.text import clean_block, clean_line, find_nearest
 from console.model.ticket import TicketAct
+from console.util.formatting import find_nearest
+from console.util.safe_output import clean_block, clean_line
 
 from . import answers
 from .context import ChatContext, ChatRequest

@@ -11,13 +11,14 @@ from console.boundary import caps
 from console.boundary.secret_reference import resolve_secret
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.web_api import ApiError, call_api
-from console.model.own_process import describe_operator
-from console.model.text import clean_line, redact_known_secrets
 from console.session.tickets import draft_postmortem
 from console.settings import GitHubSettings, SettingsError
 from console.storage import Database
 from console.storage.audit import append
 from console.storage.tickets import ISSUE_ENTRY, list_entries, record_issue
+from console.util.own_process import describe_operator
+from console.util.safe_output import clean_line
+from console.util.secrets import redact_known_secrets
 
 MAX_BODY_LENGTH = 60_000  # characters; GitHub's limit is 65,536
 PAGE_ITEMS = 100

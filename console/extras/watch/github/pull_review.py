@@ -21,9 +21,9 @@ from console.boundary.web_api import ApiError
 from console.extras.advisor.checks import diff_file, format_weaknesses
 from console.extras.advisor.file_facts import check_material
 from console.model.diagnosis import AttachedFile
-from console.model.finite_number import parse_int
-from console.model.text import clean_line, escape_markdown
 from console.settings import GitHubSettings
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line, escape_markdown
 
 from .github_api import list_items, prepare_text, request_github
 

@@ -16,7 +16,8 @@ from console.boundary import caps, json_text
 from console.boundary.shapes import read_list, read_mapping
 from console.boundary.signed_request import ForbiddenError, Reply, check_hmac, lower_header_names
 from console.model.session_events import RepositoryEvent
-from console.model.text import clean_line, pluralize
+from console.util.formatting import pluralize
+from console.util.safe_output import clean_line
 
 from .pull_review import PullRequest, find_pull_request
 
@@ -94,12 +95,12 @@ def parse_event(body: Mapping[str, Any], now: float) -> RepositoryEvent | None:
                 return None
             text, at, url = description
             return RepositoryEvent(
-                _parse_time(at, now),
-                repository,
-                _KIND_BY_KEY[key],
-                clean_line(text, MAX_TEXT_LENGTH),
-                sender,
-                _clean_url(url),
+                at_wall=_parse_time(at, now),
+                repository=repository,
+                kind=_KIND_BY_KEY[key],
+                text=clean_line(text, MAX_TEXT_LENGTH),
+                who=sender,
+                url=_clean_url(url),
             )
     return None
 

@@ -422,7 +422,7 @@ class Engine:
 
         def work(api: docker.APIClient) -> None:
             response = api._post_json(api._url("/containers/{0}/update", container), data=limits)
-            api._result(response, True)
+            api._result(response, json=True)
 
         await self._call(f"update {shorten_id(container)}", work, urgent=True)
 
@@ -432,7 +432,7 @@ class Engine:
         def work(api: docker.APIClient) -> str:
             data = {"Image": image, "Cmd": command, **body}
             response = api._post_json(api._url("/containers/create"), data=data, params={"name": name})
-            return str(api._result(response, True)["Id"])
+            return str(api._result(response, json=True)["Id"])
 
         # After a time-out the engine may still create the container, and then nobody would remove it.
         return await self._call(f"create {name}", work, urgent=True, deadline_s=CREATE_FACTOR * self.deadline_s)

@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeVar
 
 from console.boundary import caps
 from console.boundary.shapes import read_list, read_mapping
-from console.model.quantity import parse_size
+from console.util.quantity import parse_size
 
 T = TypeVar("T")
 DEFAULT_PROJECT = "chaos-console"

@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from console.boundary import caps, json_text, text_file
 from console.boundary.shapes import read_mapping
-from console.model.text import register_credentials
 from console.tikv.tls import build_client_context
+from console.util.secrets import register_credentials
+from console.util.structs import replace
 
 from .errors import EngineError
 

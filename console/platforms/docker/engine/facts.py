@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import SERVER_ROLES, Role
-from console.model.finite_number import parse_int
 from console.observe.instance_facts import InstanceFacts
 from console.tikv.address import join_address
 from console.tikv.command_line import (
@@ -21,6 +20,7 @@ from console.tikv.command_line import (
     split_command,
 )
 from console.tikv.names import extract_service_name, guess_role
+from console.util.finite_number import parse_int
 
 from .endpoint import EngineEndpoint
 

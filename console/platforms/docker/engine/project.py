@@ -14,7 +14,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from console.boundary.shapes import read_list, read_mapping
 from console.model.component import VOTING_ROLES, Role, natural_sort_key
@@ -22,6 +21,7 @@ from console.model.platform import MEMBERS_MARK
 from console.observe.instance_facts import ALLOW_LABEL, HELPER_LABEL, InstanceFacts
 from console.tikv.command_line import find_program_role, read_flags, split_command
 from console.tikv.names import extract_service_name, guess_role
+from console.util.structs import replace
 
 from .client import Engine
 from .endpoint import format_addresses

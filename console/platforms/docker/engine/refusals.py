@@ -9,7 +9,7 @@ from http import HTTPStatus
 from console.boundary import caps, json_text
 from console.boundary.error_page import is_html, quote_body
 from console.boundary.shapes import read_mapping
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .errors import EngineError, shorten_id
 

@@ -60,12 +60,12 @@ async def verify(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, clean:
         clean: The message if nothing is left.
     """
     if await _read_state(lab, helper.build_helper_name(undo["id"])):
-        return [Check(False, "its helper is still there", final=False)]
+        return [Check(ok=False, message="its helper is still there", final=False)]
     if not undo.get("seen_clean"):
         if traces := held_fault.find_traces(await helper.run_once(lab, undo["id"], held_fault.show, held_fault.spec)):
-            return [Check(False, f"still there: {traces[0][:120]}", final=False)]
+            return [Check(ok=False, message=f"still there: {traces[0][:120]}", final=False)]
         undo["seen_clean"] = True
-    return [Check(True, clean), *await check_running(lab, undo)]
+    return [Check(ok=True, message=clean), *await check_running(lab, undo)]
 
 
 async def _run_command(lab: DockerLab, undo: HelperUndo, held_fault: HeldFault, command: tuple[str, ...]) -> str:

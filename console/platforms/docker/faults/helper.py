@@ -190,8 +190,10 @@ async def check_kernel_support(lab: DockerLab, *needs: tuple[str, ...]) -> Avail
     for alternatives in needs:
         if not any(kernel_abilities.get(name) == "" for name in alternatives):
             name = alternatives[0]
-            return Availability(False, f"the engine's kernel has no {name}: {kernel_abilities.get(name, 'not probed')}")
-    return Availability(True)
+            return Availability(
+                ok=False, reason=f"the engine's kernel has no {name}: {kernel_abilities.get(name, 'not probed')}"
+            )
+    return Availability(ok=True)
 
 
 async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability:
@@ -200,7 +202,9 @@ async def read_kernel_abilities(lab: DockerLab) -> dict[str, str] | Availability
     The kernel is probed once per lab.
     """
     if await lab.engine.find_image(HELPER_IMAGE) is None:
-        return Availability(False, f"the helper image {HELPER_IMAGE} is not on this engine", BUILD_IMAGE_HINT)
+        return Availability(
+            ok=False, reason=f"the helper image {HELPER_IMAGE} is not on this engine", remedy=BUILD_IMAGE_HINT
+        )
     return await lab.request_once(f"what the kernel can do {lab.host}", lambda: _probe_kernel(lab))
 
 

@@ -94,7 +94,7 @@ class Partition(FaultKind[DockerLab, PartitionUndo]):
             state = f"lacks {', '.join(missing_parts)} on {name}" if missing_parts else f"is on {name} with its aliases"
             checks.append(Check(not missing_parts, f"{facts.service} {state}", final=not missing_parts))
         if facts.started_at != undo["started_at"] and not facts.running:
-            return [*checks, Check(True, f"{facts.service} is {facts.state_text}, not by this console")]
+            return [*checks, Check(ok=True, message=f"{facts.service} is {facts.state_text}, not by this console")]
         return [*checks, *await check_running(lab, undo)]
 
     def describe_revert(self, undo: PartitionUndo) -> str:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any, ClassVar, NotRequired, TypeVar
 
-from msgspec.structs import replace
-
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -26,6 +24,7 @@ from console.model.fault_catalogue.resource import MIN_FREE_MB
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import HELPER_LABEL, InstanceFacts
 from console.platforms.docker.engine import EngineError
+from console.util.structs import replace
 
 from ..lab import DockerLab
 from ..source import reduce_stats
@@ -91,8 +90,10 @@ class _LimitFault(FaultKind[DockerLab, UndoT]):
     async def check_availability(self, lab: DockerLab) -> Availability:
         if await lab.engine.is_podman():
             # Podman 4.3 has no such call; later ones drop the container's restart policy with it.
-            return Availability(False, "Podman cannot change a running container's limits without other changes")
-        return Availability(True)
+            return Availability(
+                ok=False, reason="Podman cannot change a running container's limits without other changes"
+            )
+        return Availability(ok=True)
 
 
 class CpuQuota(_LimitFault[CpuUndo]):
@@ -134,9 +135,12 @@ class CpuQuota(_LimitFault[CpuUndo]):
     async def verify(self, lab: DockerLab, undo: CpuUndo) -> list[Check]:
         facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
-            return [Check(False, f"{facts.service}: {wrong}", final=False)]
+            return [Check(ok=False, message=f"{facts.service}: {wrong}", final=False)]
         checks = [
-            Check(True, f"{facts.service} has its CPU limit as before: {_format_cpu_limit(undo['before'], facts)}")
+            Check(
+                ok=True,
+                message=f"{facts.service} has its CPU limit as before: {_format_cpu_limit(undo['before'], facts)}",
+            )
         ]
         return checks if not facts.running else [*checks, *await check_running(lab, undo)]
 
@@ -216,9 +220,9 @@ class MemoryLimit(_LimitFault[MemoryUndo]):
     async def verify(self, lab: DockerLab, undo: MemoryUndo) -> list[Check]:
         facts = await require_instance(lab, undo)
         if wrong := _find_changed_limit(facts, undo):
-            return [Check(False, f"{facts.service}: {wrong}", final=False)]
+            return [Check(ok=False, message=f"{facts.service}: {wrong}", final=False)]
         message = f"{facts.service} has its memory limit as before: {undo['before']['Memory'] // BYTES_PER_MIB} MB"
-        return [Check(True, message), *await check_running(lab, undo)]
+        return [Check(ok=True, message=message), *await check_running(lab, undo)]
 
     def describe_revert(self, undo: MemoryUndo) -> str:
         return f"docker update back to {undo['before']['Memory'] // BYTES_PER_MIB} MB, and a start where it was killed"
@@ -285,9 +289,11 @@ async def _check_control_groups(lab: DockerLab) -> Availability:
     driver = info.get("CgroupDriver")
     remedy = "use `cpu`, which needs no helper"
     if "name=rootless" in (info.get("SecurityOptions") or ()):
-        return Availability(False, "a rootless engine gives a helper no control groups", remedy)
+        return Availability(ok=False, reason="a rootless engine gives a helper no control groups", remedy=remedy)
     if driver != "cgroupfs" and (driver != "systemd" or await lab.engine.is_podman()):
-        return Availability(False, f"this engine's control groups are managed by {driver}, at unknown paths", remedy)
+        return Availability(
+            ok=False, reason=f"this engine's control groups are managed by {driver}, at unknown paths", remedy=remedy
+        )
     return availability
 
 
@@ -425,7 +431,9 @@ class DiskThrottle(_HelperFault[ThrottleUndo]):
             return availability
         output = await helper.run_once(lab, "probeio", ("cgroup",), _CGROUP_HELPER)
         if "io ok" not in output:
-            return Availability(False, f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}")
+            return Availability(
+                ok=False, reason=f"the engine's kernel has no block I/O throttle: {output.strip()[:100]}"
+            )
         return availability
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ThrottleUndo:

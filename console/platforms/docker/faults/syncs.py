@@ -49,8 +49,8 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
             return abilities
         if abilities.get(self.ability) != "":
             reason = f"the helper image {helper.HELPER_IMAGE} has no {self.ability}"
-            return Availability(False, reason, helper.BUILD_IMAGE_HINT)
-        return Availability(True)
+            return Availability(ok=False, reason=reason, remedy=helper.BUILD_IMAGE_HINT)
+        return Availability(ok=True)
 
     async def plan(self, lab: DockerLab, target: InstanceFacts, spec: InjectionSpec) -> ContainerSyncUndo:
         seconds = int(spec.duration_s + helper.EXTRA_LIFETIME_S)
@@ -79,8 +79,8 @@ class SyncFault(FaultKind[DockerLab, ContainerSyncUndo]):
 
     async def verify(self, lab: DockerLab, undo: ContainerSyncUndo) -> list[Check]:
         if await lab.engine.list_containers({HELPER_LABEL: undo["id"]}):
-            return [Check(False, "its helper is still there", final=False)]
-        return [Check(True, "strace has ended with its helper"), *await check_running(lab, undo)]
+            return [Check(ok=False, message="its helper is still there", final=False)]
+        return [Check(ok=True, message="strace has ended with its helper"), *await check_running(lab, undo)]
 
     def describe_revert(self, undo: ContainerSyncUndo) -> str:
         return f"docker rm -f {helper.build_helper_name(undo['id'])}; {describe_self_end(undo)}"

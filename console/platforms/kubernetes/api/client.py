@@ -13,10 +13,10 @@ from urllib.parse import urlencode
 from console.boundary import caps, http_body, json_text
 from console.boundary.error_page import quote_body
 from console.boundary.http_client import HttpError, Response
-from console.model.finite_number import parse_int
 from console.model.platform import PlatformError
-from console.model.text import clean_line
 from console.tikv.tls import NO_TLS
+from console.util.finite_number import parse_int
+from console.util.safe_output import clean_line
 
 from .config import KubeAccess
 from .credentials import Credentials
@@ -88,7 +88,7 @@ class KubeApi:
         try:
             async with asyncio.timeout(deadline_s) as deadline:
                 while True:
-                    async with self._open(method, path, body, parameters, headers, log_in) as response:
+                    async with self._open(method, path, body, parameters, headers=headers, log_in=log_in) as response:
                         raw = await http_body.read_body(response, caps.KUBE_RESPONSE)
                     if response.status_code != TOO_MANY_REQUESTS:
                         return self._read_answer(response, raw, operation)
@@ -121,7 +121,7 @@ class KubeApi:
             body: Sent as JSON_TYPE, or as it is if it is bytes.
         """
         log_in = self._login.wait_for_credentials if waits_for_login else self._get_credentials
-        return self._open(method, path, body, parameters, headers, log_in)
+        return self._open(method, path, body, parameters, headers=headers, log_in=log_in)
 
     async def _get_credentials(self) -> Credentials:
         return self._login.get_credentials()

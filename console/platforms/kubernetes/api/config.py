@@ -19,7 +19,7 @@ from msgspec import Struct, field
 from console.boundary import caps, json_text, text_file, yaml_text
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .proxy import choose_proxy
 
@@ -215,7 +215,17 @@ def _choose_access(merged: _MergedFiles, chosen: str, namespace: str) -> KubeAcc
     if not _NAMESPACE_PATTERN.fullmatch(namespace):
         raise ValueError(f"{namespace!r} is not the name of a namespace")
     proxy = choose_proxy(server, cluster.proxy_url)
-    return KubeAccess(chosen, server, namespace, proxy, cluster, cluster_folder, user, user_folder, merged.files)
+    return KubeAccess(
+        context=chosen,
+        server=server,
+        namespace=namespace,
+        proxy=proxy,
+        cluster=cluster,
+        cluster_folder=cluster_folder,
+        user=user,
+        user_folder=user_folder,
+        files=merged.files,
+    )
 
 
 def _parse_server(text: str) -> str:
@@ -271,7 +281,16 @@ def _load_service_account(namespace: str) -> KubeAccess | None:
         raise PlatformError(f"the pod's service account: {error}") from error
     cluster = ClusterEntry(server, certificate_authority="ca.crt")
     user = UserEntry(token_file="token")  # noqa: S106
-    return KubeAccess("in-cluster", server, namespace.strip(), proxy, cluster, SERVICE_ACCOUNT, user, SERVICE_ACCOUNT)
+    return KubeAccess(
+        "in-cluster",
+        server=server,
+        namespace=namespace.strip(),
+        proxy=proxy,
+        cluster=cluster,
+        cluster_folder=SERVICE_ACCOUNT,
+        user=user,
+        user_folder=SERVICE_ACCOUNT,
+    )
 
 
 def read_file(path: Path, named_by: str = "") -> bytes:

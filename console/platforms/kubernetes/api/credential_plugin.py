@@ -20,7 +20,7 @@ from console.boundary import caps
 from console.boundary.login_prompts import is_screen_open, show_prompt
 from console.boundary.shapes import read_mapping
 from console.model.platform import PlatformError
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .config import KubeAccess, PluginEntry, decode_document
 

@@ -12,7 +12,7 @@ from console.boundary.http_body import HttpResponse
 from console.boundary.http_parser import DisconnectedError, MalformedResponseError
 from console.boundary.http_proxy import ProxyError
 from console.boundary.shapes import read_mapping
-from console.model.text import clean_line
+from console.util.safe_output import clean_line
 
 from .config import KubeAccess
 from .proxy import describe_proxy

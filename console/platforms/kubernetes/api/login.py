@@ -11,9 +11,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from console.model.platform import PlatformError
+from console.util.structs import replace
 
 from .config import KubeAccess, list_files, load_access
 from .credential_plugin import run_plugin

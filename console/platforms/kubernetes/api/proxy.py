@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 from console.boundary.http_client import HttpPool
 from console.boundary.http_proxy import SOCKS_SCHEMES, HttpProxyPool, SocksPool
 from console.boundary.http_request import parse_url
-from console.model.text import register_credentials
 from console.tikv.tls import NO_TLS
+from console.util.secrets import register_credentials
 
 
 def is_socks(proxy: str | None) -> bool:

@@ -6,8 +6,6 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import Any, ClassVar, NotRequired
 
-from msgspec.structs import replace
-
 from console.boundary.shapes import read_list, read_mapping
 from console.faults.kind import (
     Check,
@@ -28,6 +26,7 @@ from console.model.platform import PlatformError
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
 from console.platforms.kubernetes.pods import get_container_name
+from console.util.structs import replace
 
 from ..lab import KubeLab
 from . import chaos_objects
@@ -65,8 +64,8 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
         try:
             await lab.request_once(f"objects of {self.object_kind}", lambda: self._list_one(lab), AVAILABILITY_CACHE_S)
         except PlatformError as error:
-            return Availability(False, chaos_objects.NOT_INSTALLED if error.missing else str(error))
-        return Availability(True)
+            return Availability(ok=False, reason=chaos_objects.NOT_INSTALLED if error.missing else str(error))
+        return Availability(ok=True)
 
     async def _list_one(self, lab: KubeLab) -> Any:
         path = chaos_objects.get_path(lab.pods, self.object_kind)
@@ -131,11 +130,11 @@ class ChaosFault(FaultKind[KubeLab, ChaosUndo]):
     async def verify(self, lab: KubeLab, undo: ChaosUndo) -> list[Check]:
         name = chaos_objects.get_name(undo["id"])
         if await chaos_objects.read(lab.pods, self.object_kind, name) is not None:
-            return [Check(False, f"the object {name} is still there", final=False)]
+            return [Check(ok=False, message=f"the object {name} is still there", final=False)]
         pod = await lab.pods.find_pod(undo["name"])
         if pod is None:
             raise TargetGoneError(f"the pod {undo['name']} was removed")
-        gone_check = Check(True, f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
+        gone_check = Check(ok=True, message=f"Chaos Mesh has recovered {undo['name']}, and its object is gone")
         on_present_pod = undo.copy()
         on_present_pod["container"] = pod.id
         checks = [gone_check, *await check_running(lab, on_present_pod)]

@@ -70,13 +70,16 @@ class PodClockSkew(ChaosFault):
             return checks
         lead = await _read_lead(lab, undo)
         if lead is None and undo["offset"] > 0:
-            return [*checks, Check(True, f"the clock of {undo['name']} went back again: its date stands still")]
+            return [
+                *checks,
+                Check(ok=True, message=f"the clock of {undo['name']} went back again: its date stands still"),
+            ]
         skew = undo["offset"] if lead is None else lead - undo["lead"]
         if abs(skew) > TOLERANCE_S:
             remedy = f"`kubectl -n {lab.pods.namespace} delete pod {undo['name']}` gives it a new one"
             message = f"the clock of {undo['name']} is still {_describe_skew(skew)}; {remedy}"
-            return [*checks, Check(False, message, final=False)]
-        return [*checks, Check(True, f"the clock of {undo['name']} is right again")]
+            return [*checks, Check(ok=False, message=message, final=False)]
+        return [*checks, Check(ok=True, message=f"the clock of {undo['name']} is right again")]
 
 
 async def _read_lead(lab: KubeLab, undo: ChaosUndo) -> float | None:

@@ -7,8 +7,6 @@ import contextlib
 import time
 from typing import ClassVar
 
-from msgspec.structs import replace
-
 from console.faults.kind import (
     Check,
     FaultKind,
@@ -23,6 +21,7 @@ from console.faults.kind import (
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord
 from console.observe.instance_facts import InstanceFacts
+from console.util.structs import replace
 
 from ..lab import KubeLab
 

@@ -179,13 +179,13 @@ class SimWorkload:
         self.run = YcsbRun()
         self._caught_up_at = self.kernel.now
         self.threads = LoadThreads(
-            self.kernel,
-            spec.threads,
-            float(spec.target or 0),
-            self._choose_operation,
-            self._finish_operation,
-            self.catch_up,
-            self._update_pace,
+            kernel=self.kernel,
+            count=spec.threads,
+            target=float(spec.target or 0),
+            choose=self._choose_operation,
+            finish=self._finish_operation,
+            catch_up=self.catch_up,
+            update_pace=self._update_pace,
         )
         self._ops_this_second = {}
         self._update_pace()
@@ -272,11 +272,11 @@ class SimWorkload:
         node.counters.add_operations(
             reads,
             ops - reads,
-            READ_US * self._scale * 1e-6,
-            UPDATE_US * self._scale * 1e-6,
-            service.cpu_wait_s,
-            service.commit_wait_s,
-            node.disk.sync_s,
+            read_s=READ_US * self._scale * 1e-6,
+            write_s=UPDATE_US * self._scale * 1e-6,
+            stall_s=service.cpu_wait_s,
+            commit_s=service.commit_wait_s,
+            sync_s=node.disk.sync_s,
         )
         self._traffic.book_store(store, ops, ops - reads)
 
@@ -345,11 +345,11 @@ class SimWorkload:
         self.ops_rate, self._scale = calculate_speed(
             self.kernel.spec,
             self._stores.values(),
-            self.factor,
-            active,
-            cores / CLIENT_CPU_PER_OP,
-            self.foreign_loads.demand,
-            self.delay_factor,
+            factor=self.factor,
+            active=active,
+            client_cap=cores / CLIENT_CPU_PER_OP,
+            others=self.foreign_loads.demand,
+            delay_factor=self.delay_factor,
         )
         self._rate = self.ops_rate / active
 

@@ -252,7 +252,7 @@ class EngineCalls:
         if container.running:
             with self.kernel.change():
                 container.status = "paused"
-                container.process.handle_pause(True)
+                container.process.handle_pause(paused=True)
             self.engine.emit(container, "pause")
         op.finish()
 
@@ -276,7 +276,7 @@ class EngineCalls:
     def _thaw(self, container: SimContainer) -> None:
         with self.kernel.change():
             container.status = "running"
-            container.process.handle_pause(False)
+            container.process.handle_pause(paused=False)
         self.engine.emit(container, "unpause")
 
     # -- update and remove --------------------------------------------------------------------------------------------

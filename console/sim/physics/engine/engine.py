@@ -126,11 +126,11 @@ class SimEngine:
         actor = {**container.labels, "image": container.image.tag, "name": container.name, **attributes}
         event = SimEngineEvent(
             "container",
-            action,
-            container.id,
-            dict(sorted(actor.items())),
-            self.kernel.get_wall_time_ns(),
-            container.host,
+            action=action,
+            actor=container.id,
+            attributes=dict(sorted(actor.items())),
+            at_ns=self.kernel.get_wall_time_ns(),
+            host=container.host,
         )
         self.bus.publish(event)
 
@@ -138,7 +138,11 @@ class SimEngine:
         """Send a network event. It has the container's id as an attribute, but not its name."""
         attributes = {"container": container.id, "name": network.name, "type": network.driver}
         now = self.kernel.get_wall_time_ns()
-        self.bus.publish(SimEngineEvent("network", action, network.id, attributes, now, container.host))
+        self.bus.publish(
+            SimEngineEvent(
+                "network", action=action, actor=network.id, attributes=attributes, at_ns=now, host=container.host
+            )
+        )
 
     # -- the life of a process ---------------------------------------------------------------------------------------
 

@@ -49,7 +49,9 @@ class ExecRegistry:
             raise EngineRefusalError(409, f"Container {container.name} is paused, unpause the container before exec")
         if not argv:
             raise EngineRefusalError(400, "No exec command specified")
-        instance = ExecInstance(self.machine.engine.new_id(), container, argv, stdout, stderr, tty)
+        instance = ExecInstance(
+            id=self.machine.engine.new_id(), container=container, argv=argv, stdout=stdout, stderr=stderr, tty=tty
+        )
         if len(self._execs) >= MAX_EXECS:
             for id_ in [i for i, e in self._execs.items() if not e.running][: MAX_EXECS // 2]:
                 del self._execs[id_]

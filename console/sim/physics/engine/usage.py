@@ -33,10 +33,12 @@ class UsageProfile(Struct, frozen=True):
 
 # tests/records/steady_with_stats, idle stores and followers: cores, bytes/s, resident memory.
 PROFILE_BY_KIND = {
-    "pd": UsageProfile(0.023, 42e3, 41e3, 38 * MIB, 75 * MIB, 300, 10, write=6e3),
-    "store": UsageProfile(0.02, 2.3e3, 1.6e3, 140 * MIB, 500 * MIB, 90, 18, write=4e3),
-    "load": UsageProfile(0.01, 200, 200, 60 * MIB, 95 * MIB, 20, 14),
-    "other": UsageProfile(0.0, 0, 0, 1 * MIB, 2 * MIB, 10, 1),
+    "pd": UsageProfile(cores=0.023, rx=42e3, tx=41e3, cold=38 * MIB, warm=75 * MIB, warm_s=300, pids=10, write=6e3),
+    "store": UsageProfile(
+        cores=0.02, rx=2.3e3, tx=1.6e3, cold=140 * MIB, warm=500 * MIB, warm_s=90, pids=18, write=4e3
+    ),
+    "load": UsageProfile(cores=0.01, rx=200, tx=200, cold=60 * MIB, warm=95 * MIB, warm_s=20, pids=14),
+    "other": UsageProfile(cores=0.0, rx=0, tx=0, cold=1 * MIB, warm=2 * MIB, warm_s=10, pids=1),
 }
 
 

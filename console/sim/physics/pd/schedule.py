@@ -280,16 +280,16 @@ class Scheduling:
     def open_operator(self, region: Region, desc: str, kind: str, brief: str, step: str) -> PdOperator:
         """Add an operator; the caller closes it."""
         op = PdOperator(
-            desc,
-            kind,
-            brief,
-            step,
-            region.id,
-            region.version,
-            region.conf_ver,
-            region.size,
-            self.kernel.get_wall_time(),
-            self.get_leader_uptime() or 0.0,
+            desc=desc,
+            kind=kind,
+            brief=brief,
+            step=step,
+            region=region.id,
+            version=region.version,
+            conf_ver=region.conf_ver,
+            size=region.size,
+            created=self.kernel.get_wall_time(),
+            uptime=self.get_leader_uptime() or 0.0,
         )
         self.operators[region.id] = op
         self._count_event(op, "create")

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from msgspec.structs import replace
-
 from console.sim.physics.engine.containers import SimContainer
 from console.sim.physics.machine import Machine
 from console.sim.physics.network.netns import Netns, Rule
+from console.util.structs import replace
 
 from .chx_rules import DIRECTIONS_BY_WORD, QDISC_BY_FAULT, RULE_BUILDERS, ArgumentsError, build_mark, parse_number
 from .program import Result
@@ -47,7 +46,7 @@ def _hold_fault(machine: Machine, container: SimContainer, words: Sequence[str])
     netns = machine.fabric.find_netns(container)
     with machine.kernel.change():
         _undo_all(machine, container, netns, id_)
-        end_process_part = _apply_fault(machine, container, netns, id_, fault, args)
+        end_process_part = _apply_fault(machine, container, netns, id_, fault=fault, args=args)
 
     def undo_fault() -> str:
         end_process_part()

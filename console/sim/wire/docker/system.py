@@ -172,5 +172,5 @@ class SystemApi(ApiPart):
         until = parse_timestamp_ns(call.wire_request.get_parameter("until"))
         response = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
         await response.prepare(call.request)
-        await stream_events(self.world, self.clock, response, since, until, filters, self.serves)
+        await stream_events(self.world, self.clock, response, since, until=until, filters=filters, serves=self.serves)
         return response

@@ -122,12 +122,14 @@ class ChaosController:
                 desired_states = [*pod_object["spec"].get(key, ()), {"source": f"{NAMESPACE}/{name}"}]
                 self._state.put(pod_resource, {**pod_object, "spec": {**pod_object["spec"], key: desired_states}})
             self._half_injected.add((resource, name))
-            self._set_status(resource, name, "Run", "Not Injected/Wait", "Apply", self.apply_failure)
+            self._set_status(
+                resource, name, phase="Run", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
+            )
             return
         try:
             recoveries = [self._apply(resource, name, value["spec"], t) for t in targets]
         except ChaosRefusalError as error:
-            self._set_status(resource, name, "Run", "Not Injected", "Apply", str(error))
+            self._set_status(resource, name, phase="Run", record="Not Injected", operation="Apply", message=str(error))
             return
         self.recoveries[resource, name] = recoveries
         self._set_status(resource, name, "Run", "Injected" if targets else "Not Injected", "Apply")
@@ -137,10 +139,14 @@ class ChaosController:
         if name not in self._state.objects.get(resource, {}):
             return True
         if (resource, name) in self._half_injected and (self.is_daemon_down or self._is_desired(resource, name)):
-            self._set_status(resource, name, "Stop", "Not Injected/Wait", "Apply", self.apply_failure)
+            self._set_status(
+                resource, name, phase="Stop", record="Not Injected/Wait", operation="Apply", message=self.apply_failure
+            )
             return False  # an injection is finished before it is recovered
         if self.failure:
-            self._set_status(resource, name, "Stop", "Injected/Wait", "Recover", self.failure)
+            self._set_status(
+                resource, name, phase="Stop", record="Injected/Wait", operation="Recover", message=self.failure
+            )
             return False
         for take_back in self.recoveries.pop((resource, name), []):
             take_back()

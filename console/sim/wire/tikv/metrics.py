@@ -32,7 +32,7 @@ def render_idle_requests(name: str, bounds: tuple[float, ...]) -> str:
     zeros = (0,) * len(bounds)
     for priority in _REQUEST_PRIORITIES:
         for kind in _REQUEST_TYPES:
-            page.add_histogram(name, {"priority": priority, "type": kind}, bounds, zeros, 0, 0)
+            page.add_histogram(name, {"priority": priority, "type": kind}, bounds, counts=zeros, total=0, sum_=0)
     return page.render().rstrip("\n")
 
 
@@ -155,12 +155,19 @@ def _add_raft(world: World, node: StoreNode, page: MetricsPage) -> None:
     name = "tikv_raftstore_disk_probe_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of fail-fast disk probe duration.")
     tests = node.count_disk_probes()
-    page.add_histogram(name, {"disk": "raft", "outcome": "success"}, (), (), tests, tests * node.disk.sync_s)
+    page.add_histogram(
+        name, {"disk": "raft", "outcome": "success"}, bounds=(), counts=(), total=tests, sum_=tests * node.disk.sync_s
+    )
     name = "tikv_pd_request_duration_seconds"
     page.begin_family(name, "histogram", "Bucketed histogram of PD requests duration")
     beats = world.pd.stores.metas[node.id].heartbeats if node.id in world.pd.stores.metas else 0
     page.add_histogram(
-        name, {"type": "store_heartbeat"}, (0.001, 0.01, 0.1), (beats, beats, beats), beats, beats * 0.0006
+        name,
+        {"type": "store_heartbeat"},
+        bounds=(0.001, 0.01, 0.1),
+        counts=(beats, beats, beats),
+        total=beats,
+        sum_=beats * 0.0006,
     )
     if node.pd_failures:  # a store has no such row before it has lost PD for the first time
         page.add_family(
@@ -176,7 +183,9 @@ def _add_histogram(
 ) -> None:
     page.begin_family(name, "histogram", help_text)
     for labels, histogram in rows:
-        page.add_histogram(name, labels, histogram.bounds, histogram.counts, histogram.total, histogram.sum)
+        page.add_histogram(
+            name, labels, bounds=histogram.bounds, counts=histogram.counts, total=histogram.total, sum_=histogram.sum
+        )
 
 
 def _add_requests(node: StoreNode, page: MetricsPage) -> None:
@@ -231,10 +240,10 @@ def _add_network(world: World, node: StoreNode, page: MetricsPage) -> None:
         page.add_histogram(
             name,
             labels,
-            RTT_BOUNDS_S,
-            counts,
-            histogram.count[key].get_value(now),
-            histogram.seconds[key].get_value(now),
+            bounds=RTT_BOUNDS_S,
+            counts=counts,
+            total=histogram.count[key].get_value(now),
+            sum_=histogram.seconds[key].get_value(now),
         )
 
 

@@ -10,7 +10,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from console.diagnose.pipeline import DiagnosedIncident
 from console.extras.watch.alerts import router as route_queue
@@ -23,6 +22,7 @@ from console.model.diagnosis import Diagnosis
 from console.model.incident import Finding, Incident, Vantage
 from console.model.vocabulary import Symptom
 from console.settings import AlertRoute
+from console.util.structs import replace
 
 
 def build_diagnosed_incident(

@@ -7,7 +7,6 @@ import json
 import time
 from typing import Any
 
-import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -15,6 +14,7 @@ from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.discord import Discord, register_commands
 from console.extras.watch.chat.slash_commands import build_commands
+from console.util.structs import replace
 from tests.local_http import LocalHttp, LocalResponse, serve_http
 from tests.ui.fake_session import FakeSession
 
@@ -22,7 +22,7 @@ from .bench import DISCORD_SETTINGS, Bench, build_interaction, sign_discord_requ
 
 
 def build_discord(bench: Bench | None = None, **more: Any) -> Discord:
-    return Discord(msgspec.structs.replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(30.0))
+    return Discord(replace(DISCORD_SETTINGS, **more), (bench or Bench()).commands, LateAnswers(30.0))
 
 
 async def test_a_ping_is_answered() -> None:
@@ -98,7 +98,7 @@ async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -
     api = LocalHttp(LocalResponse(429, headers={"Retry-After": "0.1"}), LocalResponse(200, {}))
     with serve_http(api) as url:
         late = LateAnswers(0.01)
-        there = Discord(msgspec.structs.replace(DISCORD_SETTINGS, api=url), bench.commands, late)
+        there = Discord(replace(DISCORD_SETTINGS, api=url), bench.commands, late)
         reply = await there.handle_request(*sign_discord_request(build_interaction("search", "tikv1")))
         assert reply.body["type"] == 5
         go_on.set()
@@ -111,9 +111,9 @@ async def test_slow_answer_is_edited_in_later(monkeypatch: pytest.MonkeyPatch) -
 def test_the_commands_are_registered_as_they_are() -> None:
     api = LocalHttp(LocalResponse(200, [{}] * len(build_commands({}))))
     with serve_http(api) as url:
-        assert register_commands(
-            msgspec.structs.replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})
-        ) == len(build_commands({}))
+        assert register_commands(replace(DISCORD_SETTINGS, api=url), "t0ken", build_commands({})) == len(
+            build_commands({})
+        )
     (asked,) = api.asked
     assert (asked.method, asked.path) == ("PUT", "/applications/111/guilds/222/commands")
     assert asked.headers["Authorization"] == "Bot t0ken"

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 
-import msgspec
 import pytest
 
 from console.boundary.signed_request import ForbiddenError
 from console.extras.watch.chat.context import LateAnswers
 from console.extras.watch.chat.slack import Slack
+from console.util.structs import replace
 from tests.local_http import LocalHttp, serve_http
 
 from .bench import SLACK_SECRET, SLACK_SETTINGS, Bench, sign_slack_request
@@ -19,7 +19,7 @@ from .bench import SLACK_SECRET, SLACK_SETTINGS, Bench, sign_slack_request
 def build_slack(
     bench: Bench | None = None, late: LateAnswers | None = None, answers: str = SLACK_SETTINGS.answers
 ) -> Slack:
-    settings = msgspec.structs.replace(SLACK_SETTINGS, answers=answers)
+    settings = replace(SLACK_SETTINGS, answers=answers)
     return Slack(settings, SLACK_SECRET, (bench or Bench()).commands, late or LateAnswers(30.0))
 
 

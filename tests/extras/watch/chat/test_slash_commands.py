@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 
 import pytest
-from msgspec.structs import replace
 
 from console.extras.watch.chat import slash_commands as command_module
 from console.extras.watch.chat.context import ChatRequest
 from console.extras.watch.chat.slash_commands import SlashCommands, build_commands
 from console.model.view import View
+from console.util.structs import replace
 from tests.ui import fakes
 from tests.ui.parts import HOSTILE_TEXT
 

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from .cluster import Cluster, Instance, PdStore
-from .component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
-from .quantity import format_size, parse_size
-from .store_return import SERVING_STATES
+from console.model.cluster import Cluster, Instance, PdStore
+from console.model.component import PLAIN_ROLES, VOTING_ROLES, Role, natural_sort_key
+from console.model.store_return import SERVING_STATES
+from console.util.quantity import format_size, parse_size
 
 # TiKV keeps 5 % of a disk or 5 GiB in reserve, whichever is more, and refuses writes below (docs/facts/tikv.md 3.4).
 # A small volume works only with a reserve of its own, which PD does not tell.

@@ -59,10 +59,10 @@ _SECRET_LEADS = (
     _SecretLead(
         re.compile(rf"(?<![\w.$-])([\w.$-]++){_QUOTE_PATTERN}*+[ \t]*+(?:=>|:=|=|:(?![:/])|%3[Dd]|%3[Aa])[ \t]*+"),
         _NAME_HINTS,
-        True,
+        has_name=True,
     ),
-    _SecretLead(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, True),
-    _SecretLead(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, True),
+    _SecretLead(re.compile(r"(?<![\w.-])(--?[\w-]++)(?:[\"']?,?\s++)(?![\s-])"), _NAME_HINTS, has_name=True),
+    _SecretLead(re.compile(r"<([\w:.-]++)>(?=[^\s<])"), _NAME_HINTS, has_name=True),
     _SecretLead(
         re.compile(
             r"(?i)(?<![\w-])(?:(?:requirepass|masterauth|identified\s{1,9}by|login\s{1,9}\S{1,64}\s{1,9}password)\s++"

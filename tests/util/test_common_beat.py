@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_delay
+from console.util.own_process import BEAT_S, POLL_PERIOD_S, calculate_beat_delay
 
 
 @given(st.floats(0, 1e7), st.sampled_from([0.01, 0.03, 0.25, 0.5, 2.0]))

@@ -10,16 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from console.model.text import (
-    CleanStream,
-    clean_block,
-    clean_line,
-    clean_structure,
-    redact_known_secrets,
-    redact_known_secrets_in,
-    redact_secrets,
-    register_secret,
-)
+from console.util.safe_output import CleanStream, clean_block, clean_line, clean_structure
+from console.util.secrets import redact_known_secrets, redact_known_secrets_in, redact_secrets, register_secret
 
 
 @pytest.mark.thorough
@@ -83,14 +75,14 @@ def test_ordinary_text_is_left_alone() -> None:
 
 
 def test_a_password_that_is_a_word_hides_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("console.model.text._KNOWN_SECRETS", set())
+    monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
     register_secret("secret", "two words")
     assert redact_secrets("client-secret: hunter2") == "client-[redacted]: [redacted]"
     assert redact_secrets("password=two words") == "password=[redacted]"
 
 
 def test_a_secret_of_digits_takes_no_number_out_of_what_becomes_json(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("console.model.text._KNOWN_SECRETS", {"20261"})
+    monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", {"20261"})
     data = {"pin": "is 20261", "list": ["20261", 20261, None], "20261": 1.5}
     assert redact_known_secrets_in(data) == {
         "pin": "is [redacted]",
@@ -101,7 +93,7 @@ def test_a_secret_of_digits_takes_no_number_out_of_what_becomes_json(monkeypatch
 
 def test_a_secret_of_digits_leaves_json_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stream may write JSON: a number in a field stays, but a text that contains the secret is redacted."""
-    monkeypatch.setattr("console.model.text._KNOWN_SECRETS", set())
+    monkeypatch.setattr("console.util.secrets._KNOWN_SECRETS", set())
     register_secret("5432")
     line = '{"t": 5432, "n": 95432.5, "m":5432, "said": "pin 5432 was given, port: 5432"}'
     reported = redact_known_secrets(line)

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from console.model.component import natural_sort_key
-from console.model.finite_number import parse_int
+from console.util.finite_number import parse_int
 
 SOURCE_FOLDER = Path(__file__).parents[2] / "console"
 
@@ -39,5 +39,5 @@ def test_source_never_calls_str_isdigit() -> None:
         for line in path.read_text().splitlines()
         if re.search(r"\.is(digit|numeric)\(\)", line)
     ]
-    known = ("observe/probe.py", "model/secret_names.py")  # the first asks bytes, the second makes no number of it
+    known = ("observe/probe.py", "util/secret_names.py")  # the first asks bytes, the second makes no number of it
     assert [line for line in asked if not line.startswith(known)] == []

@@ -5,8 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
-from .cluster import Cluster, Store
-from .component import VOTING_ROLES, Role
+from console.model.cluster import Cluster, Store
+from console.model.component import VOTING_ROLES, Role
+from console.model.consistency import CHECKED_COMPONENT
+from console.model.incident import Incident
+from console.model.vocabulary import Symptom
+
 from .component_health import (
     MAX_EVENT_DELAY_S,
     Condition,
@@ -16,10 +20,7 @@ from .component_health import (
     list_failing,
     list_silent,
 )
-from .consistency import CHECKED_COMPONENT
 from .health_problems import HealthProblem, find_health_problems
-from .incident import Incident
-from .vocabulary import Symptom
 
 DEFAULT_REPLICAS = 3
 

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import io
-import json
-import os
 import re
-import time
 import unicodedata
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any
-from urllib.parse import quote, unquote
 
 from .finite_number import COUNTERS_END, is_in_counter_range
+from .secrets import MAX_CACHED_LENGTH, redact_known_secrets, redact_secrets, register_redaction_cache
 
 # CSI, OSC and the other two-character escapes; the remains of an incomplete one are removed character by character.
 _ESCAPE_SEQUENCES = re.compile(
@@ -99,129 +96,6 @@ class _CleanBytes(io.RawIOBase):
             self._stream.flush()
 
 
-SQL_PASSWORD_VARIABLE = "CHAOS_CONSOLE_SQL_PASSWORD"  # noqa: S105 - only its name
-MIN_SECRET_LENGTH = 4  # characters; replacing a shorter value would damage every text
-_KNOWN_SECRETS: set[str] = set()
-_SINGLE_WORD = re.compile(r"[\w.-]+")
-
-
-def register_secret(*values: str) -> None:
-    """Redact these values in everything this process writes: for example passwords in URLs, and secrets of a file.
-
-    Each value is recognised as it is, quoted for a URL and escaped for JSON."""
-    for value in values:
-        if len(value) >= MIN_SECRET_LENGTH:
-            _KNOWN_SECRETS.update({value, quote(value, safe=""), json.dumps(value)[1:-1]})
-    _redact_cached.cache_clear()
-    _clean_field.cache_clear()
-    _clean_keys.cache_clear()
-
-
-def register_credentials(url: str) -> str:
-    """Register the password in a URL, or a user without a password unless it is an SSH account. Return the URL."""
-    scheme, separator, rest = url.partition("://")
-    user, at, _ = (rest if separator else url).rpartition("@")
-    if at:
-        name, colon, password = user.partition(":")
-        if colon:
-            secret = password
-        elif scheme in ("ssh", "sftp"):
-            secret = ""
-        else:
-            secret = name
-        register_secret(unquote(secret), secret)
-    return url
-
-
-def register_environment_secrets() -> None:
-    """Register the secrets in environment variables: API keys, TiDB's password, and credentials in addresses."""
-    register_secret(
-        *(os.environ.get(name, "") for name in ("ANTHROPIC_API_KEY", "ANTHROPIC_AUTH_TOKEN", SQL_PASSWORD_VARIABLE))
-    )
-    register_credentials(os.environ.get("ANTHROPIC_BASE_URL", ""))
-    register_credentials(os.environ.get("DOCKER_HOST", ""))
-
-
-def redact_known_secrets(text: str, *, words: bool | None = None) -> str:
-    """Return the text without the values registered by `register_secret`.
-
-    A secret of digits is left in longer numbers and in numbers that are values of JSON fields.
-
-    Args:
-        words: Redact only secrets of one word (True) or others (False).
-    """
-    if _KNOWN_SECRETS:  # longest first: one may contain another
-        for value in sorted(_KNOWN_SECRETS, key=len, reverse=True):
-            if value in text and words in (None, _SINGLE_WORD.fullmatch(value) is not None):
-                pattern = re.escape(value) if not value.isdecimal() else rf'(?<![\d.])(?<!":)(?<!": ){value}(?![\d.])'
-                text = re.sub(pattern, "[redacted]", text)
-    return text
-
-
-def redact_known_secrets_in(data: Any) -> Any:
-    """Redact the known secrets in every text of a structure.
-
-    Data is redacted before it is encoded as JSON, because a secret of digits would otherwise remove numbers from it.
-    """
-    if not _KNOWN_SECRETS:
-        return data
-    if isinstance(data, str):
-        return redact_known_secrets(data)
-    if isinstance(data, Mapping):
-        return {redact_known_secrets_in(k): redact_known_secrets_in(v) for k, v in data.items()}
-    return [redact_known_secrets_in(v) for v in data] if isinstance(data, (list, tuple)) else data
-
-
-def find_nearest(word: str, choices: Iterable[str]) -> str:
-    """Return the choice most similar to the word; empty if there is none."""
-    from difflib import get_close_matches
-
-    return str(next(iter(get_close_matches(word, list(choices), 1)), ""))  # `str`: a message must not show enum members
-
-
-def pluralize(number: int, word: str) -> str:
-    """`1 store`, `3 stores`."""
-    return f"{number:,} {word}{'' if number == 1 else 's'}"
-
-
-def join_words(words: Sequence[str]) -> str:
-    """`a`, `a and b`, `a, b and c`."""
-    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
-
-
-MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion
-
-
-def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
-    """Return one line: the word is unknown, the most similar choice, and all choices unless there are too many."""
-    nearest_name = find_nearest(word, choices)
-    hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
-    choices_text = (
-        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
-    )
-    return f"there is no {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
-
-
-def redact_secrets(text: str) -> str:
-    """Return the text with `[redacted]` in place of everything that looks like a secret, and of all known secrets.
-
-    The number of lines stays the same.
-    """
-    return _redact_cached(text) if len(text) < MAX_CACHED_LENGTH else _redact_cached.__wrapped__(text)
-
-
-MAX_CACHED_LENGTH = 200  # characters; names, addresses and states are repeated often, so their results are cached
-
-
-@lru_cache(maxsize=8192)
-def _redact_cached(text: str) -> str:
-    from .redaction import redact_shapes  # imported late: compiling its patterns takes some milliseconds
-
-    # Secrets with spaces are redacted first, while they are whole; words last, because a password of `secret` would
-    # otherwise remove the names by which other secrets are recognised.
-    return redact_known_secrets(redact_shapes(redact_known_secrets(text, words=False)), words=True)
-
-
 MAX_DEPTH = 40  # levels of a structure; answers of PD and the engine have fewer than ten
 
 
@@ -287,6 +161,10 @@ def _clean_field(text: str, name: str, max_length: int) -> str:
     return (_redact_named_value(name, text) if name and _is_secret(name) else "") or redact_secrets(text)
 
 
+register_redaction_cache(_clean_keys.cache_clear)
+register_redaction_cache(_clean_field.cache_clear)
+
+
 def _find_value_name(data: Mapping[Any, Any]) -> str:
     """Return the name in a name-value pair such as `{"name": ..., "value": ...}`; empty if there is none."""
     return next((data[k] for k in ("name", "Name", "key", "Key") if isinstance(data.get(k), str)), "")
@@ -304,44 +182,6 @@ def _redact_named_value(name: str, text: str) -> str:
     from .redaction import redact_named_value
 
     return redact_named_value(name, text)
-
-
-def format_duration(seconds: float) -> str:
-    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
-    if seconds < 120:
-        return f"{max(1, round(seconds))} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
-
-
-def format_utc(wall: float) -> str:
-    """Return a wall time (Unix seconds) as `2026-01-31 12:00:00 UTC`."""
-    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))
-
-
-def format_utc_date(wall: float) -> str:
-    """Return a wall time as `2026-01-31`."""
-    return time.strftime("%Y-%m-%d", time.gmtime(wall))
-
-
-def format_utc_minute(wall: float) -> str:
-    """Return a wall time as `2026-01-31 12:00`."""
-    return time.strftime("%Y-%m-%d %H:%M", time.gmtime(wall))
-
-
-def format_utc_second(wall: float) -> str:
-    """Return a wall time as `2026-01-31 12:00:00`."""
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall))
-
-
-def format_utc_clock(wall: float) -> str:
-    """Return a wall time as `12:00:00`."""
-    return time.strftime("%H:%M:%S", time.gmtime(wall))
-
-
-def format_table_head(*titles: str) -> list[str]:
-    """Return the two lines with which a Markdown table begins. A title may be empty."""
-    cells = "".join(f" {title} |" if title else " |" for title in titles)
-    return [f"|{cells}", "|" + " --- |" * len(titles)]
 
 
 def escape_markdown(text: str, limit: int) -> str:

@@ -8,8 +8,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from .cluster import Cluster, PdRegion, PdStore, RegionList
-from .component import natural_sort_key
+from console.model.cluster import Cluster, PdRegion, PdStore, RegionList
+from console.model.component import natural_sort_key
+
 from .component_health import is_unable_to_lead
 
 FRESH_CHANGE_S = 8.0  # a change of a region counts as new for so long

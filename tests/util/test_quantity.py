@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from console.model.quantity import parse_quantity
+from console.util.quantity import parse_quantity
 
 
 @pytest.mark.parametrize(

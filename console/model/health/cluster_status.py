@@ -9,16 +9,24 @@ from collections.abc import Mapping, Sequence
 from enum import IntEnum, auto
 
 from msgspec import Struct
-from msgspec.structs import replace
 
+from console.model.application import ApplicationState
+from console.model.application_stats import describe_lag, is_failing, measure_silence
+from console.model.client_stats import build_client_stats, measure_present_timestamp_stall
+from console.model.cluster import Cluster
+from console.model.component import SERVER_ROLES, Role
+from console.model.consistency import Verdict
+from console.model.diagnosis import SEVERITIES, Diagnosis
+from console.model.fault import Injection
 from console.model.fault_catalogue import FAULTS
+from console.model.incident import Incident
+from console.model.throughput_series import ThroughputSeries, build_throughput_series
+from console.model.view import View
+from console.model.vocabulary import FaultWord
+from console.util.formatting import format_duration
+from console.util.structs import replace
 
-from .application import ApplicationState
-from .application_stats import describe_lag, is_failing, measure_silence
-from .client_stats import build_client_stats, measure_present_timestamp_stall
-from .cluster import Cluster
 from .cluster_level import Level, find_lost_majority
-from .component import SERVER_ROLES, Role
 from .component_health import evaluate_components, is_unable_to_lead
 from .component_status import (
     DEAD,
@@ -30,15 +38,7 @@ from .component_status import (
     build_down_status,
     read_component_status,
 )
-from .consistency import Verdict
-from .diagnosis import SEVERITIES, Diagnosis
-from .fault import Injection
-from .incident import Incident
 from .region_health import RegionHealth, evaluate_regions
-from .text import format_duration
-from .throughput_series import ThroughputSeries, build_throughput_series
-from .view import View
-from .vocabulary import FaultWord
 
 _ORDERLY_ENDS = (FaultWord.STOP, FaultWord.RESTART)
 _STATUS_BY_DIAGNOSIS = {
@@ -126,7 +126,14 @@ def build_cluster_status(view: View) -> ClusterStatus:
         if (component_status.is_lost and component_status.is_sure) or is_unable_to_lead(view.cluster, name)
     )
     status = ClusterStatus(
-        causes, unhealthy_components, series, client_state, state, lost_components, is_unknown, transaction_state
+        causes=causes,
+        unhealthy_components=unhealthy_components,
+        series=series,
+        client_state=client_state,
+        state=state,
+        lost=lost_components,
+        is_unknown=is_unknown,
+        transaction_state=transaction_state,
     )
     _LastStatus.built = (view, status)
     return status

@@ -12,16 +12,12 @@ from functools import lru_cache
 
 from msgspec import Struct
 
-from .cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
-from .component import (
-    PLAIN_ROLES,
-    SERVER_ROLES,
-    Role,
-    natural_sort_key,
-)
+from console.model.cluster import MISSES_UNTIL_LOST, Cluster, PdStore, Probe, Store
+from console.model.component import PLAIN_ROLES, SERVER_ROLES, Role, natural_sort_key
+from console.model.observation import Reach
+from console.model.store_return import SERVING_STATES, StoreSigns, find_missing_sign
+
 from .health_problems import is_joining, is_leaving, is_tombstone
-from .observation import Reach
-from .store_return import SERVING_STATES, StoreSigns, find_missing_sign
 
 _DOWN_STATES = ("exited", "dead", "removed", "paused")
 MAX_HEARTBEAT_AGE_S = 90.0  # one is due every 10 s; some clusters are set to one a minute

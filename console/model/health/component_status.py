@@ -6,7 +6,8 @@ from enum import Enum, Flag, auto
 
 from msgspec import Struct
 
-from .cluster import Cluster
+from console.model.cluster import Cluster
+
 from .component_health import ComponentHealth, Condition
 from .health_problems import is_joining
 

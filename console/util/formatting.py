@@ -1,0 +1,76 @@
+"""Formatting of counts, lists, durations, timestamps and "did you mean" suggestions."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Sequence
+
+from .safe_output import clean_line
+
+
+def find_nearest(word: str, choices: Iterable[str]) -> str:
+    """Return the choice most similar to the word; empty if there is none."""
+    from difflib import get_close_matches
+
+    return str(next(iter(get_close_matches(word, list(choices), 1)), ""))  # `str`: a message must not show enum members
+
+
+def pluralize(number: int, word: str) -> str:
+    """`1 store`, `3 stores`."""
+    return f"{number:,} {word}{'' if number == 1 else 's'}"
+
+
+def join_words(words: Sequence[str]) -> str:
+    """`a`, `a and b`, `a, b and c`."""
+    return " and ".join(filter(None, (", ".join(words[:-1]), *words[-1:])))
+
+
+MAX_LISTED_CHOICES = 12  # choices listed beside a suggestion
+
+
+def describe_not_found(noun: str, word: str, choices: Collection[str]) -> str:
+    """Return one line: the word is unknown, the most similar choice, and all choices unless there are too many."""
+    nearest_name = find_nearest(word, choices)
+    hint = f"; did you mean {nearest_name!r}?" if nearest_name else ""
+    choices_text = (
+        "" if nearest_name and len(choices) > MAX_LISTED_CHOICES else f" (there are: {', '.join(choices) or 'none'})"
+    )
+    return f"there is no {noun} {clean_line(word, 80)!r}{hint}{choices_text}"
+
+
+def format_duration(seconds: float) -> str:
+    """Return a duration as one reads it aloud: whole seconds, from two minutes on whole minutes or hours."""
+    if seconds < 120:
+        return f"{max(1, round(seconds))} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+
+
+def format_utc(wall: float) -> str:
+    """Return a wall time (Unix seconds) as `2026-01-31 12:00:00 UTC`."""
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(wall))
+
+
+def format_utc_date(wall: float) -> str:
+    """Return a wall time as `2026-01-31`."""
+    return time.strftime("%Y-%m-%d", time.gmtime(wall))
+
+
+def format_utc_minute(wall: float) -> str:
+    """Return a wall time as `2026-01-31 12:00`."""
+    return time.strftime("%Y-%m-%d %H:%M", time.gmtime(wall))
+
+
+def format_utc_second(wall: float) -> str:
+    """Return a wall time as `2026-01-31 12:00:00`."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(wall))
+
+
+def format_utc_clock(wall: float) -> str:
+    """Return a wall time as `12:00:00`."""
+    return time.strftime("%H:%M:%S", time.gmtime(wall))
+
+
+def format_table_head(*titles: str) -> list[str]:
+    """Return the two lines with which a Markdown table begins. A title may be empty."""
+    cells = "".join(f" {title} |" if title else " |" for title in titles)
+    return [f"|{cells}", "|" + " --- |" * len(titles)]
