@@ -172,9 +172,9 @@ def build_injection_states_page() -> str:
 def build_commands_page() -> str:
     """The page as it is, with the options that choose a cluster and the names of the commands."""
     page, context = (DOCS_FOLDER / "commands.md").read_text(), click.Context(cli)
-    options = [o.get_help_record(context) for o in cluster_options(click.Command("any")).params]
+    options = [o.get_help_record(context) for o in click.command("any")(cluster_options(lambda: None)).params]
     tables = {
-        "Choosing the cluster": [f"- `{name}`: {text.partition('  [')[0]}" for name, text in reversed(options)],
+        "Choosing the cluster": [f"- `{name}`: {text.partition('  [')[0]}" for name, text in options],
         "Every command": [f"- {title}: `{'`, `'.join(names)}`" for title, names in COMMANDS_BY_SECTION.items()],
     }
     for heading, lines in tables.items():

@@ -33,25 +33,38 @@ from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 
 from .application_options import (
+    ApplicationArgs,
     ApplicationCommand,
+    add_application,
     application_options,
-    build_application_options,
     build_unready_failure,
 )
 from .common import (
     CommandError,
     build_not_found_failure,
+    build_options,
     cluster_options,
     emit_json,
     print_table,
     run_async,
     run_session,
 )
+from .option_groups import ClusterArgs, group_options
 from .result_output import collect_results, result_options
 from .scratch import build_request, open_own_lab, place_options
 
 MAX_TEXT_COLUMNS = 100
 _FAULT_NAMES = [fault.name for fault in APPLICATION_FAULTS]
+
+
+class _TestArgs(Struct, frozen=True, kw_only=True):
+    """The options specific to `app test`."""
+
+    only: Sequence[str]
+    programs: str | None
+    in_docker: bool
+    version: str
+    as_json: bool
 
 
 class _TestResult(Struct, frozen=True):
@@ -74,7 +87,10 @@ def app() -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
 @cluster_options
-def test_application(junit: Path | None, html: Path | None, **given: Any) -> int:
+@group_options("args", _TestArgs)
+def test_application(
+    junit: Path | None, html: Path | None, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
+) -> int:
     """Play the faults that break clients, and say whether your application survives each.
 
     It starts a scratch lab unless a cluster is named, and PROGRAM with PD's addresses in PD_ENDPOINTS. Without a
@@ -88,29 +104,24 @@ def test_application(junit: Path | None, html: Path | None, **given: Any) -> int
       chaos-console app test --tiup lab --check './order.sh' --only pd-leader-pause
       chaos-console app test --url sim:stuck --speed 2     on the simulator
     """
-    return collect_results("app test", junit, html, lambda results: _test_and_print(results, **given))
+    return collect_results(
+        "app test", junit, html, lambda results: _test_and_print(results, args, cluster_args, application_args)
+    )
 
 
 def _test_and_print(
-    results: Results,
-    *,
-    only: Sequence[str],
-    programs: str | None,
-    in_docker: bool,
-    version: str,
-    as_json: bool,
-    **given: Any,
+    results: Results, args: _TestArgs, cluster_args: ClusterArgs, application_args: ApplicationArgs
 ) -> int:
-    faults = _choose_faults(only)
-    options = build_application_options(**given, own=True, is_required=True)
+    faults = _choose_faults(args.only)
+    options = add_application(build_options(cluster_args, own=True), application_args, is_required=True)
     if options.pd:
         raise CommandError("--pd observes only; a test needs something to act through", ExitCode.USAGE)
     if options.read_only:
         raise CommandError("READ_ONLY: a read-only console injects nothing", ExitCode.REFUSED)
-    lab = _request_lab(options, programs, version, in_docker=in_docker)
-    result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(only)))
+    lab = _request_lab(options, args.programs, args.version, in_docker=args.in_docker)
+    result = run_async(_run_test(options, lab, faults, results, is_chosen=bool(args.only)))
     code = choose_exit_code(result.trials)
-    if as_json:
+    if args.as_json:
         emit_json(_to_data(options, result, code))
     else:
         _print_result(result)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
+from msgspec import Struct
 
 from console.model.exit_codes import ExitCode
 from console.settings import MAX_WITHIN_S, MIN_WITHIN_S, ApplicationSettings
 from console.util.structs import replace
 
-from .common import ClusterCommand, CommandError, F, Seconds, build_options
+from .common import ClusterCommand, CommandError, Seconds
+from .option_groups import Callback, group_options
 
 if TYPE_CHECKING:
     from console.session.application_controller import NotReadyError
@@ -19,6 +21,15 @@ if TYPE_CHECKING:
     from console.session.options import Options
 
 _PROBE_OPTIONS = ("--url", "--check")
+
+
+class ApplicationArgs(Struct, frozen=True, kw_only=True):
+    """The options that name the application, as given on the command line."""
+
+    url: str | None = None
+    check: str | None = None
+    within: float | None = None
+    program: Sequence[str] = ()
 
 
 class ApplicationCommand(ClusterCommand):
@@ -39,8 +50,9 @@ class ApplicationCommand(ClusterCommand):
         return [*super().collect_usage_pieces(ctx), "[-- PROGRAM...]"]
 
 
-def application_options(command: F) -> F:
-    """Add `--url`, `--check` and `--within`."""
+def application_options(command: Callback) -> Callback:
+    """Add `--url`, `--check` and `--within`. The command receives them as `application_args`."""
+    command = group_options("application_args", ApplicationArgs)(command)
     for option in reversed(
         (
             click.option(
@@ -58,17 +70,10 @@ def application_options(command: F) -> F:
     return command
 
 
-def build_application_options(
-    *,
-    url: str | None = None,
-    check: str | None = None,
-    within: float | None = None,
-    program: Sequence[str] = (),
-    is_required: bool = False,
-    fallback_url: str = "",
-    **given: Any,
+def add_application(
+    options: Options, args: ApplicationArgs, *, is_required: bool = False, fallback_url: str = ""
 ) -> Options:
-    """Build a session's options with the application of the command line, or else of the settings.
+    """Return the session options with the application of the command line, or else of the settings.
 
     Raises CommandError.
 
@@ -76,23 +81,22 @@ def build_application_options(
         is_required: The command is of no use without one.
         fallback_url: Of the simulated application that is shown on a simulated cluster, or where no other is known.
     """
-    options = build_options(**given)
     application = options.settings.app
-    is_named = url is not None or check is not None
+    is_named = args.url is not None or args.check is not None
     if is_named:
-        application = ApplicationSettings(url or "", check or "", [], application.within)
-    elif fallback_url and not program and (options.sim or not (application.url or application.check)):
+        application = ApplicationSettings(args.url or "", args.check or "", [], application.within)
+    elif fallback_url and not args.program and (options.sim or not (application.url or application.check)):
         application = ApplicationSettings(fallback_url, within=application.within)
     application = replace(
-        application, command=list(program) or application.command, within=within or application.within
+        application, command=list(args.program) or application.command, within=args.within or application.within
     )
     if mistake := application.find_mistake():
         raise CommandError(f"--{mistake}", ExitCode.USAGE)
     if not (application.url or application.check):
-        if is_required or is_named or within is not None:
+        if is_required or is_named or args.within is not None:
             raise CommandError("the application has no probe: give --url URL or --check COMMAND", ExitCode.USAGE)
         return options
-    is_default = not (is_required or is_named or program)
+    is_default = not (is_required or is_named or args.program)
     if application.is_simulated:
         if options.sim is False or options.pd or options.project or (options.address and not options.sim):
             remedy = "on another one, name your own with --url or --check"

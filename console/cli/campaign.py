@@ -6,7 +6,7 @@ import asyncio
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -32,9 +32,16 @@ from console.storage.campaigns import StoredItem
 from console.util.formatting import format_utc
 from console.util.safe_output import clean_line
 
-from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
+from .application_options import (
+    ApplicationArgs,
+    ApplicationCommand,
+    add_application,
+    application_options,
+    require_ready,
+)
 from .common import (
     CommandError,
+    build_options,
     cluster_options,
     emit_json,
     print_table,
@@ -44,6 +51,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, find_file, raise_problems, read_or_fail
+from .option_groups import ClusterArgs
 from .result_output import collect_results, result_options, send_to_run_routes
 
 if TYPE_CHECKING:
@@ -223,18 +231,43 @@ def _print_plan(planned: Campaign) -> None:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
-def run_campaign(file: str, junit: Path | None, html: Path | None, **given: Any) -> int:
+def run_campaign(
+    file: str,
+    junit: Path | None,
+    html: Path | None,
+    yes: bool,
+    limit: int | None,
+    as_json: bool,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
+) -> int:
     """Run a campaign (a FILE or a name of the library).
 
     Exit 0 all confirmed, 1 some rejected or stopped by the budget, 3 refused, 4 a rollback not COMPLETE, 6 some failed,
     130 interrupted (`resume` goes on).
     """
-    return collect_results(file, junit, html, lambda results: _start_campaign(results, file, **given))
+    return collect_results(
+        file,
+        junit,
+        html,
+        lambda results: _start_campaign(
+            results, file, cluster_args, application_args, yes=yes, limit=limit, as_json=as_json
+        ),
+    )
 
 
-def _start_campaign(results: Results, file: str, yes: bool, limit: int | None, as_json: bool, **given: Any) -> int:
+def _start_campaign(
+    results: Results,
+    file: str,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
+    *,
+    yes: bool,
+    limit: int | None,
+    as_json: bool,
+) -> int:
     campaign_plan = load_named_campaign(file)
-    options = build_application_options(**given, own=True)
+    options = add_application(build_options(cluster_args, own=True), application_args)
     if options.pd:
         raise CommandError("--pd observes only; a campaign needs something to act through", ExitCode.USAGE)
     if limit is not None:
@@ -271,13 +304,27 @@ def _confirm_run(planned: Campaign, yes: bool) -> None:
 )
 @click.option("--json", "as_json", is_flag=True, help="Print only the result, as one JSON object.")
 @result_options
-def resume_campaign(campaign_id: str, junit: Path | None, html: Path | None, **given: Any) -> int:
+def resume_campaign(
+    campaign_id: str,
+    junit: Path | None,
+    html: Path | None,
+    docker_host: str | None,
+    as_json: bool,
+    application_args: ApplicationArgs,
+) -> int:
     """Resume an interrupted campaign: runs without a result are repeated, finished runs are not."""
-    return collect_results(campaign_id, junit, html, lambda results: _continue_campaign(results, campaign_id, **given))
+    return collect_results(
+        campaign_id,
+        junit,
+        html,
+        lambda results: _continue_campaign(
+            results, campaign_id, application_args, docker_host=docker_host, as_json=as_json
+        ),
+    )
 
 
 def _continue_campaign(
-    results: Results, campaign_id: str, docker_host: str | None, as_json: bool, **application: Any
+    results: Results, campaign_id: str, application_args: ApplicationArgs, *, docker_host: str | None, as_json: bool
 ) -> int:
     record = _find_campaign(campaign_id)
     stored_campaign = record.campaign
@@ -292,7 +339,7 @@ def _continue_campaign(
     limit = option_values.pop("limit")
     if docker_host:
         option_values["docker_host"] = docker_host
-    options = build_application_options(**option_values, **application, own=True)
+    options = add_application(build_options(ClusterArgs(**option_values), own=True), application_args)
     options.settings.safety.limit = limit
     approver = _ask_about_remaining_runs(record) if options.settings.safety.ask_person else ""
     return carry_out_campaign(

@@ -27,6 +27,7 @@ from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line, clean_structure
 
 from .argument_aliases import RenamedOption
+from .option_groups import DEFAULT_CLUSTER, Callback, ClusterArgs, PlatformValue, collect_options, group_options
 
 if TYPE_CHECKING:
     from console.model.cluster import Cluster
@@ -160,7 +161,7 @@ def platform_options(*platforms: str) -> Callable[[F], F]:
     return add_options
 
 
-def build_platform_address(**values: object) -> str:
+def build_platform_address(**values: PlatformValue | bool) -> str:
     """Return the address that a platform's own options stand for; empty without any.
 
     Raises CommandError if they contradict each other.
@@ -178,8 +179,10 @@ def build_platform_address(**values: object) -> str:
     return ""
 
 
-def cluster_options(command: F) -> F:
-    """Add the options that choose the cluster and how it is observed."""
+def cluster_options(command: Callback) -> Callback:
+    """Add the options that choose the cluster and how it is observed. The command receives them as `cluster_args`."""
+    command = group_options("cluster_args", ClusterArgs)(command)
+    command = collect_options("platform", [option.name for option in list_platform_options()], dict)(command)
     for option in reversed(
         (
             click.option("--project", metavar="NAME", help="Use the cluster in this project of Docker Compose."),
@@ -239,18 +242,15 @@ def read_simulated_size(*, sim: bool | None, stores: int | None, zones: int | No
 
 
 def build_options(
+    args: ClusterArgs = DEFAULT_CLUSTER,
     *,
-    project: str | None = None,
-    pd: str | None = None,
-    docker_host: str | None = None,
-    sim: bool | None = None,
-    seed: int | None = None,
-    speed: float = 1.0,
-    stores: int | None = None,
-    zones: int | None = None,
-    blind: bool = False,
     simulate: bool = False,
-    **more: Any,
+    read_only: bool = False,
+    detached: bool = False,
+    guest: bool = False,
+    own: bool = False,
+    record: bool = True,
+    brief: bool = False,
 ) -> Options:
     """Build a session's options from the command line and the settings file. Raises CommandError.
 
@@ -259,38 +259,42 @@ def build_options(
     """
     from console.session.options import Options
 
-    if pd and (sim or project):
+    if args.pd and (args.sim or args.project):
         raise CommandError("--pd observes PD alone; it cannot be combined with --sim or --project", ExitCode.USAGE)
-    stores, zones = read_simulated_size(sim=sim, stores=stores, zones=zones)
+    stores, zones = read_simulated_size(sim=args.sim, stores=args.stores, zones=args.zones)
     try:
         settings = load_settings()
     except SettingsError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    for name, value in (("--project", project), ("--docker-host", docker_host)):
+    for name, value in (("--project", args.project), ("--docker-host", args.docker_host)):
         if value is not None and not value.strip():
             raise CommandError(f"{name} {value!r} must not be empty", ExitCode.USAGE)
-    of_platforms = {option.name: more.pop(option.name, None) for option in list_platform_options()}
-    address = build_platform_address(docker_host=docker_host, pd=pd, project=project, sim=sim, **of_platforms)
-    cluster = of_platforms.get("cluster")
-    urls = tuple(u for u in (pd or "").split(",") if u.strip())
-    if pd is not None and not urls:
-        raise CommandError(f"--pd {pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
-    if settings.safety.read_only:
-        more["read_only"] = True
+    address = build_platform_address(
+        docker_host=args.docker_host, pd=args.pd, project=args.project, sim=args.sim, **args.platform
+    )
+    cluster = args.platform.get("cluster")
+    urls = tuple(u for u in (args.pd or "").split(",") if u.strip())
+    if args.pd is not None and not urls:
+        raise CommandError(f"--pd {args.pd!r} holds no address (http://HOST:PORT[,...])", ExitCode.USAGE)
     return Options(
-        sim=sim,
-        project=project,
-        cluster=cluster if project and cluster else "",
+        sim=args.sim,
+        project=args.project,
+        cluster=str(cluster) if args.project and cluster else "",
         pd=urls,
-        address=address or docker_host or "",
-        seed=seed,
-        speed=speed,
+        address=address or args.docker_host or "",
+        seed=args.seed,
+        speed=args.speed,
         stores=stores,
         zones=zones,
-        blind=blind,
+        blind=args.blind,
         simulate=simulate,
         settings=settings,
-        **more,
+        read_only=read_only or settings.safety.read_only,
+        detached=detached,
+        guest=guest,
+        own=own,
+        record=record,
+        brief=brief,
     )
 
 

@@ -31,6 +31,7 @@ from .common import (
     wait_until_evaluated,
     wait_until_observed,
 )
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.diagnose.pipeline import DiagnosedIncident
@@ -46,7 +47,7 @@ _INJECTED_MARKS = {True: "yes", False: "-", None: "?"}
 @click.option("--wait", "seconds", type=Seconds(1, 600), default=20.0, help="Wait at most this time for an incident.")
 @click.option("--last-request", is_flag=True, help="Only print what the model was sent last, as JSON.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, **given: Any) -> int:
+def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Watch for an incident and diagnose it. Exit 0: nothing is wrong, 1: something is.
 
     INCIDENT is an id as `incidents` lists them, or a component; the default is the newest open incident.
@@ -54,7 +55,7 @@ def diagnose(incident: str, seconds: float, last_request: bool, as_json: bool, *
     """
     if last_request:
         return _print_last_request()
-    options = build_options(**given, read_only=True, brief=True)
+    options = build_options(cluster_args, read_only=True, brief=True)
     result = run_async(_diagnose_incident(options, incident, seconds, as_json=as_json))
     if result is None:
         if as_json:
@@ -167,14 +168,14 @@ def _print_diagnosis(author: str, d: Diagnosis, note: str = "") -> None:
     "--wait", "seconds", type=Seconds(1, 600), default=5.0, help="Watch the cluster for this time before listing."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def incidents(seconds: float, as_json: bool, **given: Any) -> int:
+def incidents(seconds: float, as_json: bool, cluster_args: ClusterArgs) -> int:
     """List the open incidents. Exit 0: the cluster is healthy, 1: it is not, 5: unreachable.
 
     An incident that began before this command is marked `found`. Its age comes from the journal or from an open
     console's ticket; without either it is not `dated`. `injected` says whether a fault in this machine's journal
     explains it.
     """
-    open_incidents, view = run_async(_list_incidents(build_options(**given, read_only=True, brief=True), seconds))
+    open_incidents, view = run_async(_list_incidents(build_options(cluster_args, read_only=True, brief=True), seconds))
     check_answered(view)
     if as_json:
         emit_json(open_incidents)

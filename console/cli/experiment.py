@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import inspect
 import statistics
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 import yaml
+from msgspec import Struct
 
 from console.boundary import caps, text_file
 from console.boundary.text_file import has_file
@@ -36,10 +35,17 @@ from console.storage.runs import find_run
 from console.util.safe_output import clean_line
 from console.util.structs import replace
 
-from .application_options import ApplicationCommand, application_options, build_application_options, require_ready
+from .application_options import (
+    ApplicationArgs,
+    ApplicationCommand,
+    add_application,
+    application_options,
+    require_ready,
+)
 from .campaign import campaign
 from .common import (
     CommandError,
+    build_options,
     cluster_options,
     emit_json,
     print_table,
@@ -50,13 +56,30 @@ from .common import (
 )
 from .experiment_files import ask_for_approval, load_experiment, read_or_fail, record_refusal
 from .experiment_runs import compare, runs
-from .experiment_runtime import build_runtime_fields, runtime_options, variable_options
+from .experiment_runtime import RuntimeArgs, build_runtime_fields, runtime_options, variable_options
 from .explore import explore
 from .history_record import raw_option
+from .option_groups import ClusterArgs, group_options
 from .rehearse import rehearse
 from .result_output import collect_results, result_options, send_run_report
 from .scratch import open_own_lab, place_options, request_own_lab
 from .verify import verify
+
+
+class _RunArgs(Struct, frozen=True, kw_only=True):
+    """The options specific to `experiment run`."""
+
+    repeat: int
+    limit: int | None
+    approve: str
+    no_canary: bool
+    consistency: bool
+    is_raw: bool
+    programs: str | None
+    in_docker: bool
+    version: str
+    as_json: bool
+    read_only: bool
 
 
 @click.group()
@@ -69,13 +92,13 @@ def experiment() -> None:
 @experiment.command("validate")
 @click.argument("files", nargs=-1, required=True)
 @variable_options
-def validate_files(files: Sequence[str], **given: Any) -> int:
+def validate_files(files: Sequence[str], runtime_args: RuntimeArgs) -> int:
     """Check FILES: exit 0 all can be run, 2 a mistake, 3 refused by a safety rule.
 
     All that `chaos validate` checks is checked too, which imports the modules that a file names.
     """
     worst = ExitCode.OK
-    runtime_fields = build_runtime_fields(**given)
+    runtime_fields = build_runtime_fields(runtime_args)
     for name in files:
         try:
             chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True)
@@ -155,62 +178,70 @@ def read_clean_text(path: Path) -> str:
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list with the journal of each run.")
 @result_options
 @runtime_options
-def run_named_experiment(name: str, junit: Path | None, html: Path | None, **given: Any) -> int:
+@group_options("args", _RunArgs)
+def run_named_experiment(
+    name: str,
+    junit: Path | None,
+    html: Path | None,
+    args: _RunArgs,
+    runtime_args: RuntimeArgs,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
+) -> int:
     """Run an experiment (a FILE or a name of the library) with all steps of the protocol.
 
     If the file describes a scratch lab, or an option asks for one, each run starts its own and removes it.
 
     Exit 0 confirmed, 1 rejected, 6 failed and rolled back, 4 rollback not COMPLETE, 3 refused by a safety rule.
     """
-    return collect_results(name, junit, html, lambda results: _run_and_print(results, name, **given))
+    return collect_results(
+        name,
+        junit,
+        html,
+        lambda results: _run_and_print(
+            results, name, args, runtime_args=runtime_args, cluster_args=cluster_args, application_args=application_args
+        ),
+    )
 
 
 def _run_and_print(
     results: Results,
     name: str,
+    args: _RunArgs,
     *,
-    repeat: int,
-    limit: int | None,
-    approve: str,
-    no_canary: bool,
-    consistency: bool,
-    is_raw: bool,
-    programs: str | None,
-    in_docker: bool,
-    version: str,
-    as_json: bool,
-    **given: Any,
+    runtime_args: RuntimeArgs,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
 ) -> int:
-    runtime_names = {p for p in inspect.signature(build_runtime_fields).parameters if p in given}
-    runtime_fields = build_runtime_fields(**{k: given.pop(k) for k in runtime_names})
+    runtime_fields = build_runtime_fields(runtime_args)
     try:
-        chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True, approved_by=approve)
+        chosen_experiment = load_experiment(name, runtime_fields, with_library_checks=True, approved_by=args.approve)
     except CommandError as refusal:
         if refusal.exit_code == ExitCode.REFUSED:
             record_refusal(name, refusal.message)
         raise
     results.title = chosen_experiment.title
-    canary = chosen_experiment.canary and not no_canary
-    consistency = chosen_experiment.consistency or consistency
+    canary = chosen_experiment.canary and not args.no_canary
+    consistency = chosen_experiment.consistency or args.consistency
     chosen_experiment = replace(chosen_experiment, canary=canary, consistency=consistency)
-    options = build_application_options(**given, own=True)
-    options.settings.safety.raw |= is_raw
+    options = add_application(build_options(cluster_args, read_only=args.read_only, own=True), application_args)
+    options.settings.safety.raw |= args.is_raw
     if options.pd:
         raise CommandError("--pd observes only; an experiment needs something to act through", ExitCode.USAGE)
-    own_lab = request_own_lab(chosen_experiment, options, programs, version, in_docker=in_docker)
+    own_lab = request_own_lab(chosen_experiment, options, args.programs, args.version, in_docker=args.in_docker)
     # Nobody else uses a lab of its own, so there the file alone limits the targets.
     default_limit = options.settings.safety.limit if own_lab is None else chosen_experiment.max_targets
-    options.settings.safety.limit = limit or default_limit
-    if (required := options.settings.safety.ask_person) or not approve:
+    options.settings.safety.limit = args.limit or default_limit
+    if (required := options.settings.safety.ask_person) or not args.approve:
         chosen_experiment = chosen_experiment.add_approver(ask_for_approval([chosen_experiment], required=required))
     execute = _execute_runs if own_lab is None else partial(_execute_in_own_labs, own_lab)
-    done, refusal_message = run_async(execute(options, chosen_experiment, repeat, as_json, results))
+    done, refusal_message = run_async(execute(options, chosen_experiment, args.repeat, args.as_json, results))
     for ended_run in done:
         for message in send_run_report(ended_run, options):
             click.echo(message, err=True)
-    if as_json:
+    if args.as_json:
         emit_json([build_journal(r) for r in done])
-    elif repeat > 1 and done:
+    elif args.repeat > 1 and done:
         _print_variance(done)
     codes = [run.exit_code for run in done]
     if refusal_message:

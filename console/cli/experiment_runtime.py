@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
+from msgspec import Struct
 
 from console.boundary import caps, json_text, text_file, yaml_text
 from console.experiments.chaoslib_secrets import REDACTED_TEXT, is_secret
@@ -15,12 +16,24 @@ from console.model.exit_codes import ExitCode
 from console.model.experiment import DRY_RUNS, HYPOTHESIS_STRATEGIES, ROLLBACK_STRATEGIES
 
 from .common import CommandError, Seconds
+from .option_groups import Callback, group_options
 
-F = TypeVar("F", bound=Callable[..., Any])
+
+class RuntimeArgs(Struct, frozen=True, kw_only=True):
+    """The `chaos run` options, as given on the command line."""
+
+    variables: Sequence[str] = ()
+    var_files: Sequence[str] = ()
+    dry: str | None = None
+    hypothesis_strategy: str | None = None
+    hypothesis_frequency: float | None = None
+    fail_fast: bool = False
+    rollback_strategy: str | None = None
 
 
-def variable_options(command: F) -> F:
-    """Add the options that set values of a file's configuration and secrets."""
+def variable_options(command: Callback) -> Callback:
+    """Add the options that set values of a file's configuration and secrets, passed in `runtime_args`."""
+    command = group_options("runtime_args", RuntimeArgs)(command)
     command = click.option(
         "--var-file",
         "var_files",
@@ -37,7 +50,7 @@ def variable_options(command: F) -> F:
     )(command)
 
 
-def runtime_options(command: F) -> F:
+def runtime_options(command: Callback) -> Callback:
     """Add the options for strategies and dry runs, named as in `chaos run`."""
     for option in reversed(
         (
@@ -70,23 +83,15 @@ def runtime_options(command: F) -> F:
     return variable_options(command)
 
 
-def build_runtime_fields(
-    variables: Sequence[str] = (),
-    var_files: Sequence[str] = (),
-    dry: str | None = None,
-    hypothesis_strategy: str | None = None,
-    hypothesis_frequency: float | None = None,
-    fail_fast: bool = False,
-    rollback_strategy: str | None = None,
-) -> dict[str, Any]:
+def build_runtime_fields(args: RuntimeArgs) -> dict[str, Any]:
     """Return the given options as fields of `Runtime`; None where an option was not given. Raises CommandError."""
     return {
-        "variables": _read_variables(variables, var_files) if variables or var_files else None,
-        "dry": dry,
-        "hypothesis": hypothesis_strategy,
-        "frequency_s": hypothesis_frequency,
-        "fail_fast": fail_fast or None,
-        "rollbacks": rollback_strategy,
+        "variables": _read_variables(args.variables, args.var_files) if args.variables or args.var_files else None,
+        "dry": args.dry,
+        "hypothesis": args.hypothesis_strategy,
+        "frequency_s": args.hypothesis_frequency,
+        "fail_fast": args.fail_fast or None,
+        "rollbacks": args.rollback_strategy,
     }
 
 

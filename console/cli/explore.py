@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 from msgspec import to_builtins
@@ -37,6 +37,7 @@ from .common import (
     wait_until_observed,
 )
 from .history_record import raw_option
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.experiments.runs.exploration import ExplorationPlan, ExplorationResult
@@ -81,7 +82,17 @@ EXPLORED_KINDS = (
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; a round then fails.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def explore(
-    seconds: float, kinds: tuple[str, ...], budget: str | None, out: Path | None, as_json: bool, **given: Any
+    seconds: float,
+    kinds: tuple[str, ...],
+    budget: str | None,
+    out: Path | None,
+    as_json: bool,
+    oracles: tuple[str, ...],
+    stale_reads: bool,
+    no_shrink: bool,
+    is_raw: bool,
+    read_only: bool,
+    cluster_args: ClusterArgs,
 ) -> int:
     """Play random faults above PD's shuffling and merging, under the consistency check and its oracles.
 
@@ -100,19 +111,16 @@ def explore(
     if out is not None and (out.exists() or not out.parent.is_dir()):
         raise CommandError(f"--out {out}: expected a new file in a folder that exists", ExitCode.USAGE)
     limits = load_named_campaign(budget).budget if budget else Budget()
-    if given["seed"] is None:
-        given["seed"] = random.randrange(1_000_000)
-    oracles = given.pop("oracles")
+    seed = random.randrange(1_000_000) if cluster_args.seed is None else cluster_args.seed
     plan = ExplorationPlan(
-        seed=given["seed"],
+        seed=seed,
         budget=replace(limits, time_s=min(seconds, limits.time_s or seconds)),
         kinds=kinds or EXPLORED_KINDS,
         oracles=[oracle for oracle in Oracle if oracle in oracles] if oracles else None,
-        stale_reads=given.pop("stale_reads"),
-        shrinks=not given.pop("no_shrink"),
+        stale_reads=stale_reads,
+        shrinks=not no_shrink,
     )
-    is_raw = given.pop("is_raw")
-    options = build_options(**given, own=True)
+    options = build_options(replace(cluster_args, seed=seed), read_only=read_only, own=True)
     if options.pd:
         raise CommandError("--pd observes only; an exploration needs something to act through", ExitCode.USAGE)
     options.settings.safety.raw |= is_raw

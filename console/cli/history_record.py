@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import click
 import msgspec
@@ -14,6 +14,7 @@ from console.model.session_api import RefusedError
 from console.session.options import Options
 
 from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
+from .option_groups import ClusterArgs
 
 EXIT_CODE_BY_VERDICT = {Verdict.VALID: ExitCode.OK, Verdict.VIOLATED: ExitCode.CHECK_FAILED}
 raw_option = click.option("--raw", "is_raw", is_flag=True, help="Say that the cluster holds no transactional data.")
@@ -31,7 +32,9 @@ class _Recording(NamedTuple):
 @click.option("--stale-reads", is_flag=True, help="Let followers answer from their own data; the check then fails.")
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, **given: Any) -> int:
+def record(
+    seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_json: bool, cluster_args: ClusterArgs
+) -> int:
     """Read and write keys of our own, and check that nothing is lost; inject faults meanwhile from another terminal.
     With a TiDB it uses SQL. Exit 0: valid, 1: violated or a server crashed, 3: refused, 6: unknown or not
     tested.
@@ -41,7 +44,7 @@ def record(seconds: float, is_raw: bool, stale_reads: bool, dry_run: bool, as_js
       chaos-console history record --for 2m
       chaos-console history record --stale-reads --json
     """
-    options = build_options(**given, detached=True, record=False)
+    options = build_options(cluster_args, detached=True, record=False)
     recording = run_async(
         _record_history(options, CheckRequest(is_raw, stale_reads), 0 if dry_run else seconds, as_json)
     )

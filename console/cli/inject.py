@@ -21,6 +21,7 @@ from console.util.formatting import describe_not_found
 from console.util.own_process import pause_garbage_collection
 from console.util.quantity import parse_quantity
 from console.util.safe_output import clean_line
+from console.util.structs import replace
 
 from .argument_aliases import RenamedOption
 from .common import (
@@ -42,6 +43,7 @@ from .common import (
 )
 from .completion import KIND, TARGET
 from .injections import format_outcome, to_data
+from .option_groups import ClusterArgs
 from .standard_streams import set_exit_code
 
 if TYPE_CHECKING:
@@ -57,9 +59,9 @@ _USAGE_REFUSALS = ("UNKNOWN_KIND", "BAD_PARAMETER", "BAD_DURATION", "BAD_SELECTO
 @click.command()
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def faults(as_json: bool, **given: Any) -> int:
+def faults(as_json: bool, cluster_args: ClusterArgs) -> int:
     """List every fault kind, and whether it works here."""
-    entries = run_async(_list_faults(build_options(**given, read_only=True, record=False, simulate=True)))
+    entries = run_async(_list_faults(build_options(cluster_args, read_only=True, record=False, simulate=True)))
     rows = [
         {
             "kind": e.fault.kind,
@@ -169,7 +171,8 @@ def inject(
     allow_quorum_loss: bool,
     dry_run: bool,
     as_json: bool,
-    **given: Any,
+    read_only: bool,
+    cluster_args: ClusterArgs,
 ) -> int:
     """Inject KIND on TARGET and exit. The watchdog reverts the fault when its time is up.
 
@@ -182,15 +185,16 @@ def inject(
       chaos-console inject kill tikv1
       chaos-console inject latency pd-leader 30s delay=200
     """
-    if kind not in FAULTS and words and (positional_kind := _take_back_kind(given)):
+    if kind not in FAULTS and words and (option := _find_option_with_kind(cluster_args)):
         words = (target, *words)
         target = kind
-        kind = positional_kind
+        kind = str(cluster_args.platform[option])
+        cluster_args = replace(cluster_args, platform={**cluster_args.platform, option: ""})
     fault = _find_fault(kind, target)
     duration = _read_duration(words, duration)
     params += tuple(word for word in words if "=" in word and not word.startswith(DURATION_PREFIX))
     stay = watch or bool(abort_if)
-    if given.get("sim") and not stay and not dry_run:
+    if cluster_args.sim and not stay and not dry_run:
         raise CommandError(
             "--sim: the simulated cluster ends with this command; add --watch or --dry-run, "
             "or serve a cluster with `sim` and use --docker-host",
@@ -220,7 +224,7 @@ def inject(
                 as_json,
             )
         raise _build_refusal_failure(mistake)
-    options = build_options(**given, detached=dry_run or not stay, own=True, guest=True)
+    options = build_options(cluster_args, read_only=read_only, detached=dry_run or not stay, own=True, guest=True)
     with nullcontext() if dry_run or options.sim else _keep_watchdog_ready(options):
         if stay and not dry_run:
             return run_async(_inject_and_stay(options, request, as_json))
@@ -259,12 +263,11 @@ def _describe_end(injection: Injection) -> str:
     return f"reverted by itself after {injection.expires_wall - injection.began_wall:.0f} s"
 
 
-def _take_back_kind(given: dict[str, Any]) -> str | None:
-    """Return the kind that an option has taken for its value, as in `--local kill tikv1 30s`, and clear that value."""
+def _find_option_with_kind(cluster_args: ClusterArgs) -> str | None:
+    """Return the name of the option that consumed the fault kind as its value, as in `--local kill tikv1 30s`."""
     for option in list_platform_options():
-        if option.is_value_optional and (value := given[option.name]) in FAULTS:
-            given[option.name] = ""
-            return str(value)
+        if option.is_value_optional and cluster_args.platform[option.name] in FAULTS:
+            return option.name
     return None
 
 

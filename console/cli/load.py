@@ -13,6 +13,7 @@ from console.session.options import Options
 
 from .common import CommandError, Seconds, build_options, cluster_options, emit_json, run_async, run_session
 from .history_record import raw_option
+from .option_groups import ClusterArgs
 
 MAX_SECONDS = 86_400
 
@@ -42,7 +43,13 @@ MAX_SECONDS = 86_400
     "--json", "as_json", is_flag=True, help="Print one JSON object at the end, with the figures of every second."
 )
 def load(
-    workload: str | None, rate: int | None, seconds: float, is_raw: bool, dry_run: bool, as_json: bool, **given: Any
+    workload: str | None,
+    rate: int | None,
+    seconds: float,
+    is_raw: bool,
+    dry_run: bool,
+    as_json: bool,
+    cluster_args: ClusterArgs,
 ) -> int:
     """Put a load on the cluster, and print what was served each second.
 
@@ -54,7 +61,7 @@ def load(
       chaos-console load --local --for 10m
       chaos-console load --tiup lab --raw --workload b --rate 500 --json
     """
-    options = build_options(**given, detached=True, record=False)
+    options = build_options(cluster_args, detached=True, record=False)
     request = LoadRequest(workload, rate, is_raw)
     if dry_run:
         run_async(_print_preview(options, request, as_json=as_json))

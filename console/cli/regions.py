@@ -23,6 +23,7 @@ from .common import (
     wait_until_evaluated,
     wait_until_observed,
 )
+from .option_groups import ClusterArgs
 
 OBSERVE_TIMEOUT_S = 6.0
 
@@ -30,7 +31,7 @@ OBSERVE_TIMEOUT_S = 6.0
 @click.command()
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def regions(as_json: bool, **given: Any) -> int:
+def regions(as_json: bool, cluster_args: ClusterArgs) -> int:
     """List regions with their leaders and peers. Of more than 200, only unhealthy, hot and moving ones are listed.
     Exit 0: all are well, 1: some are not, 5: PD does not answer.
 
@@ -39,7 +40,7 @@ def regions(as_json: bool, **given: Any) -> int:
       chaos-console regions
       chaos-console regions --pd 127.0.0.1:2379 --json
     """
-    cluster = run_async(_read_cluster(build_options(**given, read_only=True, record=False)))
+    cluster = run_async(_read_cluster(build_options(cluster_args, read_only=True, record=False)))
     region_list = cluster.region_list
     region_healths = evaluate_regions(cluster)
     failed_checks = {check: count for check, count in cluster.regions.counts.items() if count}

@@ -28,6 +28,7 @@ from .common import (
     wait_until_observed,
 )
 from .experiment_files import ask_for_approval, load_experiment
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.experiments.runs.rehearsal import RehearsedStep
@@ -58,7 +59,7 @@ if TYPE_CHECKING:
     help="Show targets, refusals and reverts; inject nothing.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the steps as a JSON list.")
-def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool, **given: Any) -> int:
+def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Rehearse an experiment (a FILE or a name of the library): inject each fault briefly, revert it twice, verify it.
 
     Exit 0 every revert is COMPLETE and the second one changed nothing, 3 refused, 4 a rollback not COMPLETE,
@@ -66,7 +67,9 @@ def rehearse(name: str, hold: float, limit: int | None, dry: bool, as_json: bool
     """
     from console.experiments.runs.rehearsal import choose_exit_code
 
-    options = build_options(**given, own=True, detached=dry)  # detached: take no lease and revert nobody else's faults
+    options = build_options(
+        cluster_args, own=True, detached=dry
+    )  # detached: take no lease and revert nobody else's faults
     if options.pd:
         raise CommandError("--pd observes only; a rehearsal needs something to act through", ExitCode.USAGE)
     if limit is not None:

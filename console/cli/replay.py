@@ -26,6 +26,7 @@ from .common import (
     wait_until_observed,
 )
 from .console_screen import require_terminal, show_console
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.model.session_api import SessionApi
@@ -139,12 +140,13 @@ def _show_record(record: FlightRecord, *, blind: bool, reveal: bool, speed: floa
 )
 @click.option("--project", metavar="NAME", help="Record the cluster in this project of Docker Compose.")
 @click.option("--sim/--live", "sim", default=None, help="Use a simulated cluster, or only a live one.")
-def record(as_json: bool, seconds: float | None, **given: Any) -> int:
+def record(as_json: bool, seconds: float | None, project: str | None, sim: bool | None) -> int:
     """List the flight records. With --for, make one without a screen."""
     from console.observe.record import list_records
 
     if seconds is not None:
-        click.echo(run_async(_record_session(build_options(**given, read_only=True), seconds)))
+        options = build_options(ClusterArgs(project=project, sim=sim), read_only=True)
+        click.echo(run_async(_record_session(options, seconds)))
         return ExitCode.OK
     folder = get_state_dir() / "records"
     records = [{"file": str(p), "bytes": p.stat().st_size} for p in list_records(folder)]

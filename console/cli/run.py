@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -14,9 +14,10 @@ from console.model.platform import PlatformError
 from console.model.theme_names import THEME_NAMES
 from console.util.own_process import pause_garbage_collection
 
-from .application_options import ApplicationCommand, application_options, build_application_options
-from .common import CommandError, Number, cluster_options, run_async
+from .application_options import ApplicationArgs, ApplicationCommand, add_application, application_options
+from .common import CommandError, Number, build_options, cluster_options, run_async
 from .console_screen import check_screen_settings, require_terminal, show_console
+from .option_groups import ClusterArgs
 from .result_output import send_run_report
 
 if TYPE_CHECKING:
@@ -39,7 +40,16 @@ if TYPE_CHECKING:
 @click.option(
     "--port", type=click.IntRange(1, 65535), default=8321, show_default=True, help="Serve --web at this port."
 )
-def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: bool, port: int, **given: Any) -> int:
+def run(
+    read_only: bool,
+    theme: str | None,
+    no_mouse: bool,
+    fps: float,
+    web: bool,
+    port: int,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
+) -> int:
     """Open the console.
 
     \b
@@ -50,10 +60,11 @@ def run(read_only: bool, theme: str | None, no_mouse: bool, fps: float, web: boo
       chaos-console run --web               in a browser
     """
     if web:
-        check_screen_settings(build_application_options(**given).settings.screen)  # else the page would stay empty
+        options = add_application(build_options(cluster_args), application_args)
+        check_screen_settings(options.settings.screen)  # else the page would stay empty
         return _serve_browser(port)
     require_terminal()
-    options = build_application_options(**given, read_only=read_only, simulate=True)
+    options = add_application(build_options(cluster_args, read_only=read_only, simulate=True), application_args)
     if options.wanted_address and sys.stdin.isatty() and not options.sim and not options.pd:
         _log_in_before_screen(options.wanted_address)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -22,15 +21,14 @@ from .common import (
     check_answered,
     cluster_options,
     emit_json,
-    list_platform_options,
     print_table,
     query_database,
     run_async,
     run_session,
 )
+from .option_groups import ClusterArgs
 
 INSTANCES_TIMEOUT_S = 15.0
-_NAMING_OPTIONS = ("project", "pd", "docker_host", "sim", *(option.name for option in list_platform_options()))
 
 
 @click.command(cls=ClusterCommand)
@@ -38,7 +36,7 @@ _NAMING_OPTIONS = ("project", "pd", "docker_host", "sim", *(option.name for opti
 @click.option("--logs", is_flag=True, help="Search the components' logs too; naming a cluster implies it.")
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print a JSON list.")
-def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> int:
+def search(words: tuple[str, ...], logs: bool, as_json: bool, cluster_args: ClusterArgs) -> int:
     """Find WORDS in everything that is kept. It looks for all of them in tickets, their history, reports, the audit
     log, events in repositories, earlier questions with their answers, faults and scenarios, newest first.
 
@@ -52,8 +50,8 @@ def search(words: tuple[str, ...], logs: bool, as_json: bool, **given: Any) -> i
     """
     lines: Mapping[str, Sequence[str]] = {}
     note = "the components' logs were not searched; --logs searches them too"
-    if logs or any(given[name] not in (None, ()) for name in _NAMING_OPTIONS):
-        lines, note = run_async(_read_logs(build_options(**given, read_only=True, record=False)))
+    if logs or cluster_args.names_cluster:
+        lines, note = run_async(_read_logs(build_options(cluster_args, read_only=True, record=False)))
 
     async def get_lines() -> Mapping[str, Sequence[str]]:
         return lines

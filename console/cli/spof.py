@@ -24,12 +24,13 @@ from .common import (
     start_session,
     wait_until_observed,
 )
+from .option_groups import ClusterArgs
 
 
 @click.command()
 @cluster_options
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-def spof(as_json: bool, **given: Any) -> int:
+def spof(as_json: bool, cluster_args: ClusterArgs) -> int:
     """List single points of failure. These are PD members, stores and zones whose loss alone would interrupt service.
     Exit 1 if there is any.
 
@@ -38,7 +39,7 @@ def spof(as_json: bool, **given: Any) -> int:
       chaos-console spof                    of the lab that runs here
       chaos-console spof --project mylab --json
     """
-    redundancy, machines = run_async(_read_redundancy(build_options(**given, read_only=True, record=False)))
+    redundancy, machines = run_async(_read_redundancy(build_options(cluster_args, read_only=True, record=False)))
     single_points = find_single_points(redundancy)
     if as_json:
         emit_json(

@@ -47,6 +47,7 @@ from .common import (
     wait_until_evaluated,
     wait_until_observed,
 )
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -86,10 +87,10 @@ def services(as_json: bool) -> int:
     default=0.0,
     help="Observe the cluster for this time first, to find a problem that comes and goes.",
 )
-def status(as_json: bool, workload: bool, seconds: float, least_s: float, **given: Any) -> int:
+def status(as_json: bool, workload: bool, seconds: float, least_s: float, cluster_args: ClusterArgs) -> int:
     """Show the state of the cluster. Exit 0: healthy, 1: degraded, 5: unreachable."""
     view, complete = run_async(
-        _observe_cluster(build_options(**given, read_only=True, record=False), least_s, seconds, workload)
+        _observe_cluster(build_options(cluster_args, read_only=True, record=False), least_s, seconds, workload)
     )
     check_answered(view)
     if as_json:

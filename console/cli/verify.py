@@ -32,6 +32,7 @@ from .common import (
     start_session,
     wait_until_observed,
 )
+from .option_groups import ClusterArgs
 
 if TYPE_CHECKING:
     from console.session.live import Session
@@ -106,7 +107,7 @@ async def _check_cluster(
 
     address = docker_host or await find_engine_url(db, lab, project)
     session = await start_session(
-        build_options(project=project, docker_host=address, sim=False, read_only=True, record=False)
+        build_options(ClusterArgs(project=project, docker_host=address, sim=False), read_only=True, record=False)
     )
     try:
         return await _check_session(db, session, run, begun)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from console.cli.application_options import ApplicationCommand, application_options, build_application_options
+from console.cli.application_options import ApplicationArgs, ApplicationCommand, add_application, application_options
 from console.cli.common import (
     CommandError,
     Seconds,
@@ -26,6 +26,9 @@ from console.cli.common import (
 )
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
+from console.cli.option_groups import (
+    ClusterArgs,
+)
 from console.cli.result_output import send_run_report
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode
@@ -42,6 +45,7 @@ if TYPE_CHECKING:
     from console.model.view import Chapter, View
     from console.observe.record import FlightRecord
     from console.session.options import Options
+    from console.settings import ApplicationSettings
 
     from .tape.virtual_session import PlayedDemo
 
@@ -50,7 +54,7 @@ if TYPE_CHECKING:
 def tutorial() -> int:
     """Learn the console in five minutes, on a simulated cluster. Each step ends when you have really done it."""
     require_terminal()
-    options = build_options(sim=True, seed=1)
+    options = build_options(ClusterArgs(sim=True, seed=1))
 
     async def connect() -> SessionApi:
         from console.demo.tutorial import Tutorial
@@ -79,16 +83,25 @@ def build_tape_format(path: Path, size: str, version: str, theme: str | None = N
         raise CommandError(f"--size: {error}", ExitCode.USAGE) from error
 
 
-def write_replay_tape(path: Path, record: FlightRecord, size: str, version: str, theme: str | None, **how: Any) -> None:
-    """Write the tape of a flight record for `replay --record`. Raises CommandError.
-
-    Args:
-        how: As for `record_replay`.
-    """
+def write_replay_tape(
+    path: Path,
+    record: FlightRecord,
+    size: str,
+    version: str,
+    theme: str | None,
+    *,
+    blind: bool,
+    reveal: bool,
+    speed: float,
+) -> None:
+    """Write the tape of a flight record for `replay --record`. Raises CommandError."""
     from .tape.recording import record_replay
 
     form = build_tape_format(path, size, version, theme)
-    write_tape(path, lambda progress: record_replay(path, record, form, progress=progress, **how))
+    write_tape(
+        path,
+        lambda progress: record_replay(path, record, form, progress=progress, blind=blind, reveal=reveal, speed=speed),
+    )
 
 
 def write_tape(path: Path, make: Callable[[ProgressListener], None]) -> None:
@@ -156,7 +169,8 @@ def demo(
     tape: Path | None,
     size: str,
     version: str,
-    **given: Any,
+    cluster_args: ClusterArgs,
+    application_args: ApplicationArgs,
 ) -> int:
     """Play a failure in chapters, from health to report.
 
@@ -178,19 +192,21 @@ def demo(
     if notes:
         return _follow_notes()
     script = _load_script(name or scenario or "store-kill")
-    options = _build_demo_options(script, given)
+    options = _build_demo_options(script, cluster_args, application_args)
     is_real = options.application is not None and not options.application.is_simulated
     is_real_named = is_real and not options.is_application_default
-    given["application"] = None if is_real else options.application
+    application = None if is_real else options.application
     if tape is not None:
         if is_real_named:
             raise CommandError("a tape is made without waiting, which no real application can follow", ExitCode.USAGE)
-        return _record_tape(tape, script, size, version, target=target, timeout=timeout, **given)
+        return _record_tape(
+            tape, script, cluster_args, application, target=target, timeout=timeout, size=size, version=version
+        )
     on_screen = not plain and sys.stdin.isatty() and sys.stderr.isatty()
     if not on_screen and not auto:
         raise CommandError("without a terminal the demo needs --auto, or --record FILE.cast", ExitCode.USAGE)
     if not on_screen and options.sim and not is_real_named:
-        return _play_simulated(script, target, timeout, **given)
+        return _play_simulated(script, cluster_args, application, target=target, timeout=timeout)
     options = replace(options, own=not on_screen)
     options.settings.safety.limit = max(options.settings.safety.limit, script.blast_radius)
 
@@ -212,10 +228,10 @@ def demo(
     )
 
 
-def _build_demo_options(script: Script, given: dict[str, Any]) -> Options:
+def _build_demo_options(script: Script, cluster_args: ClusterArgs, application_args: ApplicationArgs) -> Options:
     """Return the options, with the script's simulated application unless another is there. Raises CommandError."""
     fallback_url = "" if script.application is None else SIMULATED_SCHEME + script.application
-    return build_application_options(**given, fallback_url=fallback_url, simulate=True)
+    return add_application(build_options(cluster_args, simulate=True), application_args, fallback_url=fallback_url)
 
 
 def _load_script(scenario: str) -> Script:
@@ -246,28 +262,32 @@ class _LinePrinter:
             click.echo(f"      {clean_line(line, 1000)}")
 
 
-def _play_without_waiting(script: Script, target: str, timeout: float, options: dict[str, Any]) -> PlayedDemo:
+def _play_without_waiting(
+    script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
+) -> PlayedDemo:
     from .tape.virtual_session import play_demo
 
-    stores, zones = read_simulated_size(sim=True, stores=options["stores"], zones=options["zones"])
+    stores, zones = read_simulated_size(sim=True, stores=cluster_args.stores, zones=cluster_args.zones)
     return play_demo(
         script,
-        options["seed"] or 1,
+        cluster_args.seed or 1,
         target=target,
-        blind=options["blind"],
+        blind=cluster_args.blind,
         detect_s=timeout,
         stores=stores,
         zones=zones,
-        application=options["application"],
+        application=application,
     )
 
 
-def _play_simulated(script: Script, target: str, timeout: float, **given: Any) -> int:
+def _play_simulated(
+    script: Script, cluster_args: ClusterArgs, application: ApplicationSettings | None, *, target: str, timeout: float
+) -> int:
     """Play the demo on a simulated cluster without waiting: the same seed prints the same lines."""
     from console.demo.chaos_demo import store_simulated_demo
     from console.storage import StorageError
 
-    played_demo = _play_without_waiting(script, target, timeout, given)
+    played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
     click.echo("SIMULATED cluster, played without waiting")
     if os.environ.get("ANTHROPIC_API_KEY"):
         click.echo("the rules diagnose here; the model is asked on the screen, and on a lab", err=True)
@@ -364,20 +384,31 @@ def _follow_notes() -> int:
 # -- a tape ----------------------------------------------------------------------------------------------------------
 
 
-def _record_tape(path: Path, script: Script, size: str, version: str, target: str, timeout: float, **given: Any) -> int:
+def _record_tape(
+    path: Path,
+    script: Script,
+    cluster_args: ClusterArgs,
+    application: ApplicationSettings | None,
+    *,
+    target: str,
+    timeout: float,
+    size: str,
+    version: str,
+) -> int:
     from console.demo.tape.recording import record_demo
 
     if (
-        given["sim"] is False
-        or given["local"] is not None
-        or any(given[name] for name in ("project", "pd", "docker_host", "engines", "tiup"))
+        cluster_args.sim is False
+        or cluster_args.platform["local"] is not None
+        or any((cluster_args.project, cluster_args.pd, cluster_args.docker_host))
+        or any(cluster_args.platform[name] for name in ("engines", "tiup"))
     ):
         reason = "a demo is recorded on a simulated cluster only"
         raise CommandError(
             f"{reason}; to record a live session, use its flight record: `replay FILE --record`", ExitCode.USAGE
         )
     form = build_tape_format(path, size, version)
-    played_demo = _play_without_waiting(script, target, timeout, given)
+    played_demo = _play_without_waiting(script, cluster_args, application, target=target, timeout=timeout)
     if played_demo.code != ExitCode.OK:
         raise CommandError(f"the demo failed, so there is no tape: {_describe_failure(played_demo)}", played_demo.code)
     write_tape(path, lambda progress: record_demo(path, script, played_demo, form, progress))

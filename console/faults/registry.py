@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import Any
+from typing import Unpack
 
 from console.model.fault import Injection, InjectionEvent, InjectionState, Revert
 from console.storage import StorageError
-from console.storage.journal import Journal
+from console.storage.journal import InjectionChanges, Journal
 from console.util.structs import replace
 
 MAX_INJECTIONS = 60  # the newest ones; live injections are kept in addition
@@ -83,7 +83,9 @@ class Registry:
         if injection_id in self.calls and self.calls[injection_id].done():
             del self.calls[injection_id]
 
-    async def move(self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Any) -> Injection:
+    async def move(
+        self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
+    ) -> Injection:
         """Change an injection in the journal, then here; see `Journal.move`. Raises StorageError."""
         moved_injection = await self.journal.move(injection, event, note, **changes)
         self.put(moved_injection)

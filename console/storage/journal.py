@@ -10,7 +10,7 @@ import logging
 import time
 from collections.abc import Callable
 from sqlite3 import Connection, Row
-from typing import Any, TypeVar
+from typing import Any, TypedDict, TypeVar, Unpack
 
 from msgspec import Struct, to_builtins
 
@@ -69,6 +69,13 @@ class ConcurrentUpdateError(StorageError):
     """Another process has changed the injection in the meantime."""
 
 
+class InjectionChanges(TypedDict, total=False):
+    """The fields of an injection that can change along with its state."""
+
+    lands_boot: float
+    verified: tuple[str, ...]
+
+
 class Journal:
     """The injections of one lab."""
 
@@ -89,7 +96,9 @@ class Journal:
 
         await self._db.transact(add_rows)
 
-    async def move(self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Any) -> Injection:
+    async def move(
+        self, injection: Injection, event: InjectionEvent, note: str = "", **changes: Unpack[InjectionChanges]
+    ) -> Injection:
         """Write the event's state and `changes` durably, and return the changed injection.
 
         Raises ConcurrentUpdateError if the event is not allowed in the journal's state, or if another process has
@@ -156,7 +165,9 @@ class Journal:
         except StorageError as error:
             LOG.warning("the command of %s may stay in the database's log: %s", ended_injection.id, error)
 
-    async def end(self, injection: Injection, event: InjectionEvent, note: str, **changes: Any) -> None:
+    async def end(
+        self, injection: Injection, event: InjectionEvent, note: str, **changes: Unpack[InjectionChanges]
+    ) -> None:
         """Write how a revert ended.
 
         Raises ConcurrentUpdateError. After any other StorageError the result is kept in memory until `write_pending`

@@ -10,7 +10,8 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from console.cli.application_options import build_application_options
+from console.cli.application_options import ApplicationArgs, add_application
+from console.cli.common import build_options
 from console.cli.main import run
 from console.cli.run import remove_web_options
 from console.settings import ApplicationSettings
@@ -74,10 +75,14 @@ def test_a_wrong_command_line_gets_one_line(capsys: pytest.CaptureFixture[str], 
 
 def test_options_go_before_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_settings(tmp_path, monkeypatch, f'[app]\nurl = "{URL}"\ncommand = ["shop"]\nwithin = "1m"\n')
-    options = build_application_options()
+    options = add_application(build_options(), ApplicationArgs())
     assert (options.application, options.is_application_default) == (ApplicationSettings(URL, "", ["shop"], 60), True)
-    assert build_application_options(check="true").application == ApplicationSettings("", "true", [], 60)
-    assert build_application_options(program=["a"], within=5).application == ApplicationSettings(URL, "", ["a"], 5)
+    assert add_application(build_options(), ApplicationArgs(check="true")).application == ApplicationSettings(
+        "", "true", [], 60
+    )
+    assert add_application(
+        build_options(), ApplicationArgs(program=["a"], within=5)
+    ).application == ApplicationSettings(URL, "", ["a"], 5)
 
 
 def test_wrong_settings_are_refused_by_name(

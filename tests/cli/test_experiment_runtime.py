@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from console.cli.common import CommandError
 from console.cli.experiment import experiment
-from console.cli.experiment_runtime import build_runtime_fields
+from console.cli.experiment_runtime import RuntimeArgs, build_runtime_fields
 
 EXPERIMENT_FILE = """
 title: Varied
@@ -33,13 +33,15 @@ def test_variables_and_files_are_read_as_chaos_reads_them(tmp_path: Path, monkey
     values, env = tmp_path / "values.yaml", tmp_path / "values.env"
     values.write_text("configuration: {port: 1, host: here}\nsecrets: {shop: {token: filed}}\n")
     env.write_text("# a comment\nFROM_FILE=after\n")
-    given = build_runtime_fields(["port:int=7", "name=x"], [str(values), str(env)], dry="pause", fail_fast=True)
+    given = build_runtime_fields(
+        RuntimeArgs(variables=["port:int=7", "name=x"], var_files=[str(values), str(env)], dry="pause", fail_fast=True)
+    )
     assert given["variables"]["configuration"] == {"port": 7, "host": "here", "name": "x"}
     assert given["variables"]["secrets"] == {"shop": {"token": "filed"}}
     assert os.environ["FROM_FILE"] == "after"
     assert given["variables"]["words"][:2] == ["--var port:int=7", "--var name=x"]
     assert (given["dry"], given["fail_fast"], given["hypothesis"], given["rollbacks"]) == ("pause", True, None, None)
-    assert set(build_runtime_fields().values()) == {None}
+    assert set(build_runtime_fields(RuntimeArgs()).values()) == {None}
 
 
 @pytest.mark.parametrize(
@@ -62,7 +64,7 @@ def test_unavailable_variable_or_file_is_a_one_line_error(
     for file in files:
         Path(file).write_text(content)
     with pytest.raises(CommandError, match=r"(?s)^[^\n]*$") as failed:
-        build_runtime_fields(variables, files)
+        build_runtime_fields(RuntimeArgs(variables=variables, var_files=files))
     assert said in failed.value.message
     assert failed.value.exit_code == 2
 

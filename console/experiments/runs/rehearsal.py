@@ -136,7 +136,7 @@ class Rehearsal:
             result = await context.inject(self._build_request(step))
             if isinstance(result, Refusal):
                 self._emit("refused", f"{step.name}: {result.code}: {result.reason}")
-                return _replace_fields(planned_step, refusal=result)
+                return replace(planned_step, refusal=result)
             self._emit("injected", f"{step.kind} on {', '.join(i.component for i in result)}")
             await self._sleep(hold_s)
         finally:
@@ -159,14 +159,10 @@ class Rehearsal:
             else _describe_results([*first, *second])
         )
         targets = tuple(sorted(t.service for i in result for t in i.targets))
-        return _replace_fields(planned_step, targets=targets, outcome=outcome, message=reason)
+        return replace(planned_step, targets=targets, outcome=outcome, message=reason)
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds / self._session.resources.clock.speed)
-
-
-def _replace_fields(planned_step: RehearsedStep, **changes: Any) -> RehearsedStep:
-    return replace(planned_step, **changes)
 
 
 def _describe_results(results: Sequence[Revert]) -> str:

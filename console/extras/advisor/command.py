@@ -10,7 +10,6 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
-from typing import Any
 
 import click
 from msgspec import Struct, to_builtins
@@ -24,6 +23,9 @@ from console.cli.common import (
     run_async,
     start_session,
     wait_until_observed,
+)
+from console.cli.option_groups import (
+    ClusterArgs,
 )
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
@@ -80,7 +82,7 @@ def ask(
     to: Path | None,
     recorded: str | None,
     as_json: bool,
-    **given: Any,
+    cluster_args: ClusterArgs,
 ) -> int:
     """Ask about the cluster, a ticket, a fault or the manual.
 
@@ -109,7 +111,7 @@ def ask(
     mode, question = translate_question(mode, " ".join(words))
     if not mode and (unknown := describe_unknown_command(question, _SHELL_COMMANDS)):
         raise CommandError(unknown, ExitCode.USAGE)
-    options = build_options(**given, read_only=True, record=False)
+    options = build_options(cluster_args, read_only=True, record=False)
     if recorded is not None:
         options.settings.advisor.recorded = recorded
     answer = run_async(

@@ -24,6 +24,9 @@ from console.cli.common import (
 )
 from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
+from console.cli.option_groups import (
+    ClusterArgs,
+)
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score
@@ -56,7 +59,9 @@ def run_drill_screen(drill: Drill, seed: int) -> int:
 
     server = SimServer(seed=seed, engine="27.5")
     address = server.start()
-    options = build_options(docker_host=address.docker_host, project=address.project, seed=seed, blind=drill.blind)
+    options = build_options(
+        ClusterArgs(docker_host=address.docker_host, project=address.project, seed=seed, blind=drill.blind)
+    )
     options.settings.safety.limit = drill.limit
     results: list[str] = []
     records: list[str] = []

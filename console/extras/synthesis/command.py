@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import Struct
 
 from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
+from console.cli.option_groups import (
+    Callback,
+    group_options,
+)
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps
@@ -39,8 +44,24 @@ RULES_NOTE = (
 )
 
 
-def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
+class _StepArgs(Struct, frozen=True, kw_only=True):
+    """The options that all steps share."""
+
+    topic: str | None
+    session: str | None
+    participants: str
+    inputs: tuple[str, ...]
+    run_id: str | None
+    local_model: bool
+    model_folder: str | None
+    out: str
+    force: bool
+    as_json: bool
+
+
+def _add_step_options(command: Callback) -> Callback:
     """Add the options that all steps have."""
+    command = group_options("options", _StepArgs)(command)
     for option in reversed(
         (
             click.option("--topic", metavar="TEXT", help="Name the topic of the discussion."),
@@ -77,7 +98,7 @@ def _add_step_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.group(invoke_without_command=True)
 @_add_step_options
 @click.pass_context
-def synth(context: click.Context, /, **given: Any) -> int:
+def synth(context: click.Context, /, options: _StepArgs) -> int:
     """Sum up a run or a discussion: contradictions and decision.
 
     \b
@@ -88,45 +109,45 @@ def synth(context: click.Context, /, **given: Any) -> int:
       chaos-console synth verify --session 2026-12-17-store-loss
     """
     if context.invoked_subcommand is not None:
-        if _is_local(given):  # a step ignores these options, and could send the texts to Anthropic
+        if _is_local(options):  # a step ignores these options, and could send the texts to Anthropic
             raise CommandError("--local-model and --model-folder belong after the name of the step", ExitCode.USAGE)
         return ExitCode.OK
-    return _run_step("all", given)
+    return _run_step("all", options)
 
 
 @synth.command("contradictions")
 @_add_step_options
-def find_contradictions(**given: Any) -> int:
+def find_contradictions(options: _StepArgs) -> int:
     """List the claims that contradict each other, their authors, and what would decide between them."""
-    return _run_step("contradictions", given)
+    return _run_step("contradictions", options)
 
 
 @synth.command("decision")
 @_add_step_options
-def write_decision(**given: Any) -> int:
+def write_decision(options: _StepArgs) -> int:
     """Write the decision record (YAML)."""
-    return _run_step("decision", given)
+    return _run_step("decision", options)
 
 
 @synth.command("map")
 @_add_step_options
-def write_map(**given: Any) -> int:
+def write_map(options: _StepArgs) -> int:
     """Write this session's part of the map (DOT), and merge it into the common map."""
-    return _run_step("map", given)
+    return _run_step("map", options)
 
 
 @synth.command("notarize")
 @_add_step_options
-def notarize_files(**given: Any) -> int:
+def notarize_files(options: _StepArgs) -> int:
     """Seal the checksums of all files of a session in the audit log."""
-    return _run_step("notarize", given)
+    return _run_step("notarize", options)
 
 
 @synth.command("summary")
 @_add_step_options
-def write_summary(**given: Any) -> int:
+def write_summary(options: _StepArgs) -> int:
     """Write the summary for a reader."""
-    return _run_step("summary", given)
+    return _run_step("summary", options)
 
 
 @synth.command("verify")
@@ -155,13 +176,13 @@ def _create_session_files(session: str, output_folder: str) -> SessionFiles:
         raise CommandError(str(error), ExitCode.USAGE) from error
 
 
-def _run_step(step: str, options: dict[str, Any]) -> int:
+def _run_step(step: str, options: _StepArgs) -> int:
     """Run one step and the earlier steps that it needs, or all steps."""
-    topic = (options["topic"] or "").strip()
-    if not topic and (step in ("all", "contradictions", "decision") or not options["session"]):
+    topic = (options.topic or "").strip()
+    if not topic and (step in ("all", "contradictions", "decision") or not options.session):
         raise CommandError("--topic is required", ExitCode.USAGE)
-    files = _create_session_files(options["session"] or choose_session_name(topic), options["out"])
-    if step == "all" and files.present and not options["force"]:
+    files = _create_session_files(options.session or choose_session_name(topic), options.out)
+    if step == "all" and files.present and not options.force:
         raise CommandError(
             f"session {files.session} already exists: {files.present[0]}; --force overwrites it", ExitCode.REFUSED
         )
@@ -171,7 +192,7 @@ def _run_step(step: str, options: dict[str, Any]) -> int:
         raise CommandError(f"the files cannot be written: {error}", ExitCode.NOT_RUN) from error
     except ValueError as error:
         raise CommandError(str(error), ExitCode.USAGE) from error
-    if options["as_json"]:
+    if options.as_json:
         emit_json(result)
     else:
         click.echo("\n".join([*result["files"], *result["notes"]]))
@@ -180,16 +201,16 @@ def _run_step(step: str, options: dict[str, Any]) -> int:
     return ExitCode.OK
 
 
-def _is_local(options: dict[str, Any]) -> bool:
-    return options["local_model"] or options["model_folder"] is not None
+def _is_local(options: _StepArgs) -> bool:
+    return options.local_model or options.model_folder is not None
 
 
-def _execute_step(step: str, files: SessionFiles, topic: str, options: dict[str, Any]) -> dict[str, Any]:
+def _execute_step(step: str, files: SessionFiles, topic: str, options: _StepArgs) -> dict[str, Any]:
     """Read the input if the step needs it, and write the step's files. Raises OSError, ValueError, CommandError."""
     material = SynthesisInput(topic)
     findings = None
     always_reads = step in ("all", "contradictions")
-    if always_reads or options["inputs"] or options["run_id"]:
+    if always_reads or options.inputs or options.run_id:
         material = run_async(query_database(lambda db: _read_material(db, topic, options)))
         if always_reads or not files.contradictions.exists():
             findings = _read_texts(material, options)
@@ -255,11 +276,11 @@ def _build_result(
     }
 
 
-def _read_texts(material: SynthesisInput, options: dict[str, Any]) -> TextFindings:
+def _read_texts(material: SynthesisInput, options: _StepArgs) -> TextFindings:
     if not material.texts:
         return None, []
     if _is_local(options):
-        return _ask_local_model(material, options["model_folder"])
+        return _ask_local_model(material, options.model_folder)
     return run_async(_ask_language_model(material))
 
 
@@ -298,13 +319,13 @@ def _read_input(path: Path) -> str:
         raise ValueError(f"{path}: {error}") from error
 
 
-async def _read_material(db: Database, topic: str, options: dict[str, Any]) -> SynthesisInput:
-    inputs = tuple(Path(i) for i in options["inputs"])
+async def _read_material(db: Database, topic: str, options: _StepArgs) -> SynthesisInput:
+    inputs = tuple(Path(i) for i in options.inputs)
     if len(inputs) > MAX_INPUTS:
         raise ValueError(f"{len(inputs)} inputs; {MAX_INPUTS} at most")
-    run = await runs.find_run(db, options["run_id"]) if options["run_id"] else None
-    if options["run_id"] and run is None:
-        raise ValueError(f"no run {options['run_id']!r}; `chaos-console experiment runs` shows them")
+    run = await runs.find_run(db, options.run_id) if options.run_id else None
+    if options.run_id and run is None:
+        raise ValueError(f"no run {options.run_id!r}; `chaos-console experiment runs` shows them")
     texts = {str(p): _read_input(p) for p in inputs}
-    participants = tuple(p.strip() for p in options["participants"].split(",") if p.strip())
+    participants = tuple(p.strip() for p in options.participants.split(",") if p.strip())
     return SynthesisInput(topic, participants, texts, inputs, run)

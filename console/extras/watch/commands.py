@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Any
 
 import click
 from msgspec import to_builtins
@@ -20,6 +19,9 @@ from console.cli.common import (
     query_database,
     run_async,
     start_session,
+)
+from console.cli.option_groups import (
+    ClusterArgs,
 )
 from console.cli.result_output import find_route
 from console.extras.watch.chat import discord
@@ -108,7 +110,7 @@ def register_commands() -> int:
 @cluster_options
 @click.option("--port", type=click.IntRange(1, 65535), help="Serve /metrics, /health and /ready at this port.")
 @click.option("--host", default="127.0.0.1", show_default=True, metavar="ADDRESS", help="The address to listen on.")
-def watch(port: int | None, host: str, **given: Any) -> int:
+def watch(port: int | None, host: str, cluster_args: ClusterArgs) -> int:
     """Observe, explain and alert until interrupted. This command cannot inject anything.
 
     Exit 5 if a critical alert reached none of the routes in the settings.
@@ -118,7 +120,7 @@ def watch(port: int | None, host: str, **given: Any) -> int:
       chaos-console watch --project mylab --port 9108
       chaos-console watch --pd http://pd:2379            beside a cluster without Docker
     """
-    return run_async(_run_watch(build_options(**given, read_only=True), host, port))
+    return run_async(_run_watch(build_options(cluster_args, read_only=True), host, port))
 
 
 async def _run_watch(options: Options, host: str, port: int | None) -> int:

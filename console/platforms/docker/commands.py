@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import click
+from msgspec import Struct
+from msgspec.structs import astuple
 
 from console.cli.common import CommandError, Seconds, T, run_async
+from console.cli.option_groups import (
+    group_options,
+)
 from console.cli.scratch import (
     build_progress_printer,
     build_request,
@@ -37,6 +41,18 @@ COMPOSE_PROFILES = ("observability", SQL_PROFILE)  # all of the shipped Compose 
 ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engine is none that is missing
 
 
+class _ScratchArgs(Struct, frozen=True, kw_only=True):
+    """The `up` options that require `--scratch`."""
+
+    stores: int | None
+    version: str
+    settings: tuple[str, ...]
+    store_files: tuple[str, ...]
+    member_files: tuple[str, ...]
+    programs: str | None
+    in_docker: bool
+
+
 @click.command()
 @click.option("--project", default="chaos-console", show_default=True, help="Compose project name.")
 @click.option("--profile", multiple=True, metavar="NAME", help="observability, or tidb: TiDB in place of go-ycsb.")
@@ -48,7 +64,8 @@ ENGINE_DEADLINE_S = 20.0  # nobody watches a cluster meanwhile, and a busy engin
 @click.option("--config", "store_files", multiple=True, metavar="FILE", help="A tikv.toml for all stores.")
 @click.option("--pd-config", "member_files", multiple=True, metavar="FILE", help="A pd.toml for all PD members.")
 @place_options
-def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **of_scratch: Any) -> int:
+@group_options("scratch_args", _ScratchArgs)
+def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, scratch_args: _ScratchArgs) -> int:
     """Start the lab and wait until it can take a fault.
 
     \b
@@ -61,29 +78,24 @@ def up(project: str, profile: tuple[str, ...], timeout: float, scratch: bool, **
     if scratch and (profile or project != DEFAULT_PROJECT):
         raise CommandError("a scratch lab has no --profile, and chooses its own --project", ExitCode.USAGE)
     if scratch:
-        return run_async(start_kept_lab(_describe_scratch(**of_scratch), timeout))
-    if of_scratch["programs"] is not None or of_scratch["stores"] is not None or any(of_scratch.values()):
+        return run_async(start_kept_lab(_describe_scratch(scratch_args), timeout))
+    if scratch_args.programs is not None or scratch_args.stores is not None or any(astuple(scratch_args)):
         options = "--stores, --version, --set, --config, --pd-config, --programs and --docker"
         raise CommandError(f"{options} need --scratch", ExitCode.USAGE)
     return run_async(_start_lab(project, profile, timeout))
 
 
-def _describe_scratch(
-    *,
-    stores: int | None,
-    version: str,
-    settings: tuple[str, ...],
-    store_files: tuple[str, ...],
-    member_files: tuple[str, ...],
-    programs: str | None,
-    in_docker: bool,
-) -> ScratchRequest:
+def _describe_scratch(scratch_args: _ScratchArgs) -> ScratchRequest:
     from_files = []
-    for kind, files in (("tikv", store_files), ("pd", member_files)):
+    for kind, files in (("tikv", scratch_args.store_files), ("pd", scratch_args.member_files)):
         for file in files:
             from_files += read_config_file(Path(file), kind)
-    spec = ScratchSpec(DEFAULT_STORES if stores is None else stores, version, (*from_files, *settings))
-    return build_request(spec, programs, in_docker=in_docker)
+    spec = ScratchSpec(
+        DEFAULT_STORES if scratch_args.stores is None else scratch_args.stores,
+        scratch_args.version,
+        (*from_files, *scratch_args.settings),
+    )
+    return build_request(spec, scratch_args.programs, in_docker=scratch_args.in_docker)
 
 
 async def _start_lab(project: str, profiles: tuple[str, ...], timeout_s: float) -> int:

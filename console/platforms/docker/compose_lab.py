@@ -10,6 +10,9 @@ from collections.abc import Mapping
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, build_options, start_session
+from console.cli.option_groups import (
+    ClusterArgs,
+)
 from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout
@@ -124,7 +127,8 @@ class ComposeLab:
     async def _wait_until_healthy(self) -> None:
         """Wait for the servers and the workload. The timeout restarts whenever the lab gets further than before."""
         await self._check_containers()
-        session = await start_session(build_options(project=self._project, read_only=True, record=False))
+        options = build_options(ClusterArgs(project=self._project), read_only=True, record=False)
+        session = await start_session(options)
         shown: LabWait | None = None
         furthest = (LabStage.PD_LEADER, 0)
         shown_at = advanced_at = read_loop_time()

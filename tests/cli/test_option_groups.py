@@ -1,0 +1,59 @@
+"""Test that every command receives each of its options as a typed parameter or struct field."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator
+
+import click
+import pytest
+
+from console.cli.application_options import ApplicationArgs, ApplicationCommand, application_options
+from console.cli.common import cluster_options, list_platform_options
+from console.cli.main import cli
+from console.cli.option_groups import ClusterArgs
+
+
+def walk_commands(command: click.Command) -> Iterator[click.Command]:
+    yield command
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from walk_commands(command.get_command(context, name))
+
+
+def find_untyped_options(command: click.Command) -> set[str]:
+    callback = inspect.unwrap(command.callback)
+    declared = set()
+    for name, parameter in inspect.signature(callback).parameters.items():
+        annotation = callback.__globals__.get(parameter.annotation)
+        declared.update(getattr(annotation, "__struct_fields__", [name]))
+        if annotation is ClusterArgs:
+            declared.update(option.name for option in list_platform_options())
+    return {parameter.name for parameter in command.params if parameter.expose_value} - declared
+
+
+@pytest.mark.thorough
+def test_every_command_declares_its_options() -> None:
+    commands = [command for command in walk_commands(cli) if command.callback]
+    assert {"inject", "resume", "notarize"} <= {command.name for command in commands}
+    assert [(command.name, untyped) for command in commands if (untyped := find_untyped_options(command))] == []
+
+
+def test_catch_all_keywords_do_not_declare_an_option() -> None:
+    command = click.command("any")(click.option("--seed")(lambda **given: None))
+    assert find_untyped_options(command) == {"seed"}
+
+
+def test_each_group_arrives_as_one_struct() -> None:
+    @click.command(cls=ApplicationCommand)
+    @cluster_options
+    @application_options
+    def command(cluster_args: ClusterArgs, application_args: ApplicationArgs):
+        return cluster_args, application_args
+
+    cluster, application = command.main(["--seed=7", "--kube", "--check=true", "--", "shop"], standalone_mode=False)
+    assert (cluster.seed, cluster.platform["kube"], cluster.names_cluster) == (7, "", True)
+    assert application == ApplicationArgs(check="true", program=("shop",))
+    cluster, _ = command.main(["--seed=7"], standalone_mode=False)
+    assert not cluster.names_cluster
