@@ -12,8 +12,9 @@ import click
 from console.boundary.text_file import has_file
 from console.experiments import library
 from console.experiments.chaoslib_runner import list_complaints
+from console.experiments.file_format import add_approval
 from console.experiments.parser import FileProblem, ReadingError, add_complaints, read_document
-from console.experiments.validation import add_approval, check_experiment
+from console.experiments.validation import check_experiment
 from console.model.exit_codes import ExitCode
 from console.model.experiment import Experiment, Runtime
 from console.storage import StorageError, audit

@@ -26,9 +26,7 @@ from console.cli.common import (
 )
 from console.cli.completion import DEMO_SCENARIO, TARGET
 from console.cli.console_screen import require_terminal, show_console
-from console.cli.option_groups import (
-    ClusterArgs,
-)
+from console.cli.option_groups import ClusterArgs
 from console.cli.result_output import send_run_report
 from console.model.application import SIMULATED_SCHEME
 from console.model.exit_codes import ExitCode

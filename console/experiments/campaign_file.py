@@ -16,8 +16,9 @@ from console.model.fault_catalogue import FAULTS
 from console.util.formatting import find_nearest
 
 from . import library
+from .file_format import EXTENSION_NAME
 from .parser import ExperimentDocument, FileProblem, ReadingError, read_document
-from .validation import EXTENSION_NAME, check_experiment
+from .validation import check_experiment
 
 TARGET_AXIS = "target"
 DURATION_AXIS = "duration"

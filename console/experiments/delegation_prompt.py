@@ -21,7 +21,7 @@ from console.util.safe_output import clean_line, strip_unprintable
 
 from . import criteria
 from .brief import DEFAULT_ABORT, NOBODY_ON_CALL, NOTHING_KNOWN
-from .validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE, build_action
+from .file_format import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS, RESTORE_PHASE, build_action
 
 MAX_TEXT_LENGTH = 20_000
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")

@@ -10,7 +10,7 @@ from console.model.fault import InjectionRequest
 from console.model.fault_catalogue import BACKGROUND_KINDS
 from console.model.oracles import Oracle
 
-from .validation import EXTENSION_NAME, STALE_READS, build_action
+from .file_format import EXTENSION_NAME, STALE_READS, build_action
 
 BASELINE_S = 5
 REST_S = 5  # between two faults

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import copy
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 from console.boundary import text_file
-from console.boundary.shapes import read_mapping
 from console.model import abort_conditions
 from console.model.exit_codes import ExitCode
 from console.model.experiment import (
@@ -26,137 +23,16 @@ from console.model.experiment import (
 from console.model.fault_catalogue import FAULTS
 from console.model.scratch import ScratchSpec, ScratchSpecError, parse_lab_block
 from console.util.formatting import find_nearest
-from console.util.quantity import parse_quantity
-from console.util.structs import replace
 
-from . import criteria, load_ramp
-from .chaoslib_secrets import is_secret
+from . import criteria
+from .file_format import EXTENSION_NAME, FAULT_PHASE, FILL_IN, KNOWN_FIELDS, REQUIRED_FIELDS, RESTORE_PHASE, STALE_READS
 from .parser import REFUSED_CODE, ExperimentDocument, FileProblem, sort_by_line
 from .runtime_block import read_runtime
+from .step_reader import StepReader, read_quantity
+from .substitution import Substitution
 
-EXTENSION_NAME = "chaos-console"
 _UNIT_BY_ENDING = {"_ms": "ms", "_percent": "%", "_s": "s"}  # of the names of steady-state limits
-ACTIONS_MODULE = "console.experiments.chaostoolkit.actions"
-REQUIRED_FIELDS = {
-    "experiment_type": "one of " + ", ".join(EXPERIMENT_TYPES),
-    "target_component": "a component or a selector, as in store-with-most-leaders",
-    "hypothesis": '"When ..., the system should ..."',
-    "environment": "test or staging",
-    "blast_radius": "how many targets at most, as in {max_targets: 1}",
-    "duration": "seconds, at most 600",
-    "rollback_plan": "how the fault is reverted, a list of steps",
-}
-KNOWN_FIELDS = {
-    *REQUIRED_FIELDS,
-    *CONTEXT_LABELS,
-    "name",
-    "version",
-    "scope",
-    "security",
-    "approved_by",
-    "baseline_s",
-    "recovery_s",
-    "success_criteria",
-    "abort_if",
-    "steady_state",
-    "files",
-    "allow_quorum_loss",
-    "on_call",
-    "canary",
-    "consistency",
-    "widens",
-    "lab",
-}
-FILL_IN = "FILL IN"  # the value of fields that an import could not fill
-STALE_READS = "stale-reads"  # a value of `consistency`
-# The phases of an abort condition.
-FAULT_PHASE = "fault"
-RESTORE_PHASE = "after_restore"
 _HYPOTHESIS_PATTERN = re.compile(r"\bwhen\b.+\bshould\b.+", re.IGNORECASE | re.DOTALL)
-
-
-class Substitution:
-    """A file's configuration and secrets, loaded when the first `${` is found.
-
-    Args:
-        variables: As in `Runtime`.
-    """
-
-    def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
-        self._data = data
-        self._variables = variables
-
-    def __call__(self, value: Any) -> Any:
-        """Return the value with its variables filled in; unchanged if it has none or they cannot be loaded."""
-        if not _has_variable(value):
-            return value
-        from chaoslib import substitute
-
-        configuration, secrets = self._values
-        return substitute(value, configuration, secrets)
-
-    def fill_title(self, value: str) -> str:
-        """Fill in the variables of a title, which everybody can read, without any secrets."""
-        if not _has_variable(value):
-            return value
-        from chaoslib import substitute
-
-        declared_configuration = read_mapping(self._data.get("configuration"))
-        public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared_configuration.get(k))}
-        return str(substitute(value, public, {}))
-
-    @cached_property
-    def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:
-        """The variables that can be loaded without running anything; the whole check reports the others."""
-        from chaoslib.configuration import load_configuration
-        from chaoslib.secret import load_secrets
-
-        given_configuration = self._variables.get("configuration") or {}
-        kept = self._variables.get("secrets") or {}
-        configuration: dict[str, Any] = {}
-        secrets: dict[str, Any] = {}
-        for key, value in read_mapping(self._data.get("configuration")).items():
-            configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given_configuration))
-        configuration = {k: v for k, v in configuration.items() if read_mapping(v).get("type") != "probe"}
-        for key, value in read_mapping(self._data.get("secrets")).items():
-            if isinstance(value, Mapping) and value.get("type") != "vault":  # a check sends no requests to a vault
-                secrets |= _try_load(load_secrets, {key: value}, configuration, dict(kept))
-        return configuration, {k: v for k, v in secrets.items() if isinstance(v, Mapping)}
-
-
-def _try_load(load: Any, *arguments: Any) -> dict[str, Any]:
-    try:
-        return dict(load(*arguments))
-    except Exception:  # noqa: BLE001 - the whole check reports it, with its field
-        return {}
-
-
-def _has_variable(value: Any) -> bool:
-    if isinstance(value, str):
-        return "$" in value
-    if isinstance(value, Mapping):
-        return any(_has_variable(v) for v in value.values())
-    return any(_has_variable(v) for v in value) if isinstance(value, (list, tuple)) else False
-
-
-def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocument:
-    """Return the file with the name of the person who approves this run, added to any name in the file."""
-    extensions = document.data.get("extensions")
-    if not approver or not isinstance(extensions, list):
-        return document
-    allowed_names = list(extensions)
-    for index, extension in enumerate(extensions):
-        if isinstance(extension, dict) and extension.get("name") == EXTENSION_NAME:
-            approvers = filter(None, (str(extension.get("approved_by") or ""), approver))
-            allowed_names[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
-    return replace(document, data={**document.data, "extensions": allowed_names})
-
-
-def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
-    """Return a checked file so that it describes this scratch lab."""
-    lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
-    blocks = map(read_mapping, data["extensions"])
-    return {**data, "extensions": [{**b, "lab": lab} if b.get("name") == EXTENSION_NAME else b for b in blocks]}
 
 
 def check_experiment(
@@ -219,8 +95,14 @@ class _Validator:
                 self.add_problem(name, f"missing: {description}")
         self._check_required()
         self._check_known("", self.own_block, KNOWN_FIELDS)
-        steps = self._read_steps()
-        rollbacks = self._read_rollbacks()
+        reader = StepReader(
+            data=self.data,
+            default_target=str(self.own_block.get("target_component") or ""),
+            substitution=self.substitution,
+            add_problem=self.add_problem,
+        )
+        steps = reader.read_method()
+        rollbacks = reader.read_rollbacks()
         return None if self.problems else self._build_experiment(steps, rollbacks)
 
     def _check_required(self) -> None:
@@ -344,110 +226,6 @@ class _Validator:
         value = blast.get("max_targets") if isinstance(blast, dict) else blast
         return value if isinstance(value, int) and not isinstance(value, bool) and value >= 1 else None
 
-    # -- method -----------------------------------------------------------------------------------------------------
-
-    def _read_steps(self) -> tuple[Step, ...]:
-        method = self.data.get("method")
-        read_steps = [
-            self._read_step(n, raw_step) for n, raw_step in enumerate(method if isinstance(method, list) else ())
-        ]
-        steps, wrong = load_ramp.mark_peaks(read_steps)
-        for n, message in wrong.items():
-            self.add_problem(f"method/{n}/provider/arguments/{load_ramp.PERCENT_ARGUMENT}", message)
-        return tuple(step for step in steps if step is not None)
-
-    def _read_step(self, n: int, raw_step: Any, part: str = "method") -> Step | None:
-        path = f"{part}/{n}"
-        raw = self._resolve_reference(path, raw_step)
-        provider = raw.get("provider") if isinstance(raw, dict) else None
-        if not isinstance(raw, dict) or not isinstance(provider, dict) or not raw.get("name"):
-            self.add_problem(path, "an activity has a type, a name and a provider, or it is a ref to one")
-            return None
-        pauses = self.substitution(raw.get("pauses"))
-        pauses = {} if pauses is None else pauses
-        before, after = (
-            _read_seconds(pauses.get(k)) if isinstance(pauses, dict) else None for k in ("before", "after")
-        )
-        if before is None or after is None:
-            self.add_problem(f"{path}/pauses", "before and after are seconds")
-            return None
-        own_function = provider.get("func") if provider.get("module") == ACTIONS_MODULE else ""
-        step = Step(
-            str(raw["name"]), raw, before_s=before, after_s=after, reverts=own_function == "revert_all", path=path
-        )
-        if own_function == "revert":
-            return self._read_revert(path, step, self.substitution(provider.get("arguments")))
-        if own_function != "inject":
-            return step
-        return self._read_injection(path, step, self.substitution(provider.get("arguments")) or {})
-
-    def _read_revert(self, path: str, step: Step, arguments: Any) -> Step | None:
-        kind = str(read_mapping(arguments).get("kind"))
-        if kind not in FAULTS:
-            self.add_problem(f"{path}/provider/arguments", "expected the kind of fault to revert, as in {kind: kill}")
-            return None
-        return replace(step, reverts=True, reverted_kind=kind)
-
-    def _resolve_reference(self, path: str, raw_step: Any) -> Any:
-        """Return the activity that `{ref: NAME}` refers to, in the method or the hypothesis."""
-        if not isinstance(raw_step, dict) or "ref" not in raw_step:
-            return raw_step
-        hypothesis = self.data.get("steady-state-hypothesis")
-        probes = hypothesis.get("probes") if isinstance(hypothesis, dict) else None
-        method = self.data.get("method")
-        activities = [*(method if isinstance(method, list) else ()), *(probes if isinstance(probes, list) else ())]
-        activity = next((a for a in activities if isinstance(a, dict) and a.get("name") == raw_step["ref"]), None)
-        if activity is None:
-            self.add_problem(path, f"ref {raw_step['ref']!r}: no activity has this name")
-            return {"name": "?", "provider": {}}
-        return {**activity, **{k: v for k, v in raw_step.items() if k != "ref"}}
-
-    def _read_rollbacks(self) -> tuple[Step, ...]:
-        """Return the rollbacks of other providers; the protocol itself reverts the console's injections."""
-        listed_rollbacks = self.data.get("rollbacks")
-        steps = [
-            self._read_step(n, raw_step, "rollbacks")
-            for n, raw_step in enumerate(listed_rollbacks if isinstance(listed_rollbacks, list) else ())
-        ]
-        return tuple(s for s in steps if s is not None and s.raw["provider"].get("module") != ACTIONS_MODULE)
-
-    def _read_injection(self, path: str, step: Step, arguments: Any) -> Step | None:
-        at = f"{path}/provider/arguments"
-        if not isinstance(arguments, dict):
-            self.add_problem(at, "expected a mapping with kind and target")
-            return None
-        fault = FAULTS.get(str(arguments.get("kind")))
-        if fault is None:
-            self.add_problem(
-                f"{at}/kind", f"no fault kind {arguments.get('kind')!r}; `chaos-console faults` lists them"
-            )
-            return None
-        params = arguments.get("params") or {}
-        parameters = {p.name: p for p in fault.params}
-        if isinstance(params, dict):
-            params = {k: _read_quantity(v, parameters[k].unit) if k in parameters else v for k, v in params.items()}
-        if isinstance(params, dict):
-            for name, value in params.items():
-                if name not in parameters or not isinstance(value, (int, float)):
-                    self.add_problem(
-                        f"{at}/params", f"{fault.kind} takes {', '.join(parameters) or 'no parameter'}, as numbers"
-                    )
-                elif message := parameters[name].check(float(value)):
-                    self.add_problem(f"{at}/params/{name}", message)
-        duration = _read_quantity(arguments.get("duration"), "s")
-        if duration is not None and not (isinstance(duration, (int, float)) and 1 <= duration <= MAX_DURATION_S):
-            self.add_problem(f"{at}/duration", f"{duration!r} is not a number of seconds from 1 to {MAX_DURATION_S:g}")
-            return None
-        target = str(arguments.get("target") or self.own_block.get("target_component") or "")
-        percent, message = load_ramp.read_percent(fault.kind, arguments)
-        if message:
-            self.add_problem(f"{at}/{load_ramp.PERCENT_ARGUMENT}", message)
-        given_params = params if isinstance(params, dict) else {}
-        if percent is not None:
-            given_params = {**given_params, "rate": load_ramp.MIN_RATE}  # until the peak is known
-        seconds = None if duration is None else float(duration)
-        return replace(step, kind=fault.kind, target=target, params=given_params, duration_s=seconds, percent=percent)
-
     def _build_experiment(self, steps: tuple[Step, ...], rollbacks: tuple[Step, ...]) -> Experiment:
         own_block = self.own_block
         data = self.data
@@ -493,31 +271,12 @@ class _Validator:
 def _convert_quantities(own_block: Mapping[str, Any]) -> dict[str, Any]:
     """Return the block with `5m`, `100ms` and `10%` as the numbers of their fields."""
     times = ("duration", "baseline_s", "recovery_s")
-    block = {name: _read_quantity(v, "s") if name in times else v for name, v in own_block.items()}
+    block = {name: read_quantity(v, "s") if name in times else v for name, v in own_block.items()}
     limits = block.get("steady_state")
     if isinstance(limits, dict):
         units = {name: unit for name in limits for end, unit in _UNIT_BY_ENDING.items() if str(name).endswith(end)}
-        block["steady_state"] = {name: _read_quantity(v, units.get(name, "")) for name, v in limits.items()}
+        block["steady_state"] = {name: read_quantity(v, units.get(name, "")) for name, v in limits.items()}
     return block
-
-
-def _read_quantity(value: Any, unit: str) -> Any:
-    """Return the number of a text with a unit; any other value as it is, to be evaluated by its check."""
-    try:
-        return parse_quantity(value, unit) if isinstance(value, str) else value
-    except ValueError:
-        return value
-
-
-def _read_seconds(value: Any) -> float | None:
-    if value is None:
-        return 0.0
-    if isinstance(value, str):  # from an environment variable
-        try:
-            value = float(value)
-        except ValueError:
-            return None
-    return float(value) if isinstance(value, (int, float)) and not isinstance(value, bool) and value >= 0 else None
 
 
 def _get_or_default(value: Any, otherwise: float) -> float:
@@ -538,13 +297,3 @@ def _read_condition(entry: Any) -> tuple[str, str]:
 
 def _find_failure_type(steps: Sequence[Step]) -> str:
     return next((FAULTS[s.kind].failure_type for s in steps if s.injects), "none")
-
-
-def build_action(name: str, function: str, arguments: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Return an action that calls `inject`, `revert` or `revert_all`."""
-    provider: dict[str, Any] = {"type": "python", "module": ACTIONS_MODULE, "func": function}
-    return {
-        "type": "action",
-        "name": name,
-        "provider": provider | ({"arguments": dict(arguments)} if arguments else {}),
-    }

@@ -55,7 +55,7 @@ async def test_hostile_engine_response_is_an_error(first: bytes, more: bytes, sa
 async def test_invalid_container_list_is_an_engine_error(said: bytes) -> None:
     async with serve_bytes(JSON_HEADERS + b"\r\n" + said) as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
-        engine._api_version = "1.41"
+        engine._transport.api_version = "1.41"
         with pytest.raises(EngineError, match="the engine gave an unexpected answer"):
             await engine.list_containers()
         await engine.close()
@@ -65,7 +65,7 @@ async def test_invalid_container_list_is_an_engine_error(said: bytes) -> None:
 async def test_an_error_keeps_the_name_of_a_container_whole(container: str, named: str) -> None:
     async with serve_bytes(b"HTTP/1.1 500 Failed\r\nContent-Length: 0\r\n\r\n") as where:
         engine = Engine(EngineEndpoint(f"tcp://{where}", "a test"))
-        engine._api_version = "1.41"
+        engine._transport.api_version = "1.41"
         with pytest.raises(EngineError, match=f"^start {named}: "):
             await engine.start(container)
         await engine.close()

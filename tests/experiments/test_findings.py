@@ -10,8 +10,9 @@ import yaml
 from console.cli.experiment_files import load_experiment
 from console.cli.main import run
 from console.experiments import library
+from console.experiments.file_format import add_lab
 from console.experiments.parser import parse_document
-from console.experiments.validation import add_lab, check_experiment
+from console.experiments.validation import check_experiment
 from console.model.scratch import ScratchSpec
 from console.util.structs import replace
 

@@ -14,10 +14,11 @@ import yaml
 from console.experiments import library
 from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
+from console.experiments.file_format import build_action
 from console.experiments.parser import ExperimentDocument, parse_document
 from console.experiments.protocol import Execution
 from console.experiments.run_state import RunInterruptedError, RunState
-from console.experiments.validation import build_action, check_experiment
+from console.experiments.validation import check_experiment
 from console.model.cluster import Cluster, Interval, Member, PdStore, Probe, Regions, SourceHealth, Store, Workload
 from console.model.experiment import Experiment, HypothesisState, Run, Runtime, Sample, Status, Step
 from console.model.fault import Injection, InjectionRequest, InjectionState, Outcome, Refusal, Revert, Target

@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 
 from console.boundary.caps import EXPERIMENT_FILE
 from console.experiments import library
+from console.experiments.file_format import REQUIRED_FIELDS, add_approval
 from console.experiments.parser import FileProblem, ReadingError, parse_document, read_document
-from console.experiments.validation import REQUIRED_FIELDS, add_approval, check_experiment
+from console.experiments.validation import check_experiment
 from console.extras.converters.importer import FILL_IN, convert_experiment
 from console.model.experiment import Experiment
 

@@ -21,7 +21,7 @@ async def read_answer(status, body):
         path = f"{stack.enter_context(tempfile.TemporaryDirectory())}/engine.sock"
         await stack.enter_async_context(await asyncio.start_unix_server(answer, path))
         engine = Engine(EngineEndpoint(f"unix://{path}", "a test"), deadline_s=30.0)
-        engine._api_version = "1.41"
+        engine._transport.api_version = "1.41"
         stack.push_async_callback(engine.close)
         return (await engine.read_stats(["abc"])).get("abc")
 

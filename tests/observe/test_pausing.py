@@ -18,7 +18,7 @@ def build_engine(refusals: list[str], calls: list[str]) -> Engine:
         if refusals:
             raise EngineError(refusals.pop(0))
 
-    engine._send_command = answer  # type: ignore[method-assign]
+    engine._transport.send_command = answer  # type: ignore[method-assign]
     return engine
 
 

@@ -20,9 +20,9 @@ from console.experiments.analysis import RunSetting, evaluate_run
 from console.experiments.chaoslib_journal import build_journal
 from console.experiments.chaoslib_secrets import remove_inline_secrets
 from console.experiments.criteria import add_lag_criterion, list_oracles
+from console.experiments.file_format import add_lab
 from console.experiments.protocol import Execution, SampleListener
 from console.experiments.runtime_block import is_dry, read_runtime
-from console.experiments.validation import add_lab
 from console.faults.canary_access import LabCanaryAccess
 from console.faults.guard import describe_disarmed
 from console.faults.lab import Lab

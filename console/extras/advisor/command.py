@@ -24,9 +24,7 @@ from console.cli.common import (
     start_session,
     wait_until_observed,
 )
-from console.cli.option_groups import (
-    ClusterArgs,
-)
+from console.cli.option_groups import ClusterArgs
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras import load_extra
 from console.extras.advisor.advisor import is_cluster_needed

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from console.experiments.validation import EXTENSION_NAME, build_action
+from console.experiments.file_format import EXTENSION_NAME, build_action
 from console.model.experiment import MAX_DURATION_S
 from console.model.fault_catalogue import FAULTS
 from console.model.vocabulary import FaultWord

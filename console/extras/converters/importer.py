@@ -10,6 +10,7 @@ import yaml
 
 from console.boundary.shapes import read_mapping
 from console.experiments import parser
+from console.experiments.file_format import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 from console.experiments.parser import (
     CHAOS_MESH,
     LITMUS_CHAOS,
@@ -21,7 +22,6 @@ from console.experiments.parser import (
     list_objects,
     list_proxies,
 )
-from console.experiments.validation import EXTENSION_NAME, FILL_IN, REQUIRED_FIELDS
 from console.model.experiment import MAX_DURATION_S
 from console.util.safe_output import clean_line
 

@@ -24,9 +24,7 @@ from console.cli.common import (
 )
 from console.cli.completion import DRILL, DRILL_OR_ALL
 from console.cli.console_screen import require_terminal, show_console
-from console.cli.option_groups import (
-    ClusterArgs,
-)
+from console.cli.option_groups import ClusterArgs
 from console.extras.drills import learning_path
 from console.extras.drills.drill import LEVEL_NAMES, Drill, load_drills
 from console.extras.drills.drill_score import Score

@@ -11,10 +11,7 @@ from msgspec import Struct
 
 from console.boundary import caps, text_file
 from console.cli.common import CommandError, emit_json, query_database, run_async
-from console.cli.option_groups import (
-    Callback,
-    group_options,
-)
+from console.cli.option_groups import Callback, group_options
 from console.diagnose.llm.message import DiagnosisError
 from console.diagnose.llm.model_client import build_model_settings
 from console.extras.synthesis import checksums, local_reader, model_reader, steps

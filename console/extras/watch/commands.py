@@ -20,9 +20,7 @@ from console.cli.common import (
     run_async,
     start_session,
 )
-from console.cli.option_groups import (
-    ClusterArgs,
-)
+from console.cli.option_groups import ClusterArgs
 from console.cli.result_output import find_route
 from console.extras.watch.chat import discord
 from console.extras.watch.chat.discord import build_registration

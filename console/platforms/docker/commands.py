@@ -10,9 +10,7 @@ from msgspec import Struct
 from msgspec.structs import astuple
 
 from console.cli.common import CommandError, Seconds, T, run_async
-from console.cli.option_groups import (
-    group_options,
-)
+from console.cli.option_groups import group_options
 from console.cli.scratch import (
     build_progress_printer,
     build_request,

@@ -10,9 +10,7 @@ from collections.abc import Mapping
 from console.boundary import caps
 from console.boundary.shapes import read_mapping
 from console.cli.common import CommandError, build_options, start_session
-from console.cli.option_groups import (
-    ClusterArgs,
-)
+from console.cli.option_groups import ClusterArgs
 from console.faults.lab import read_loop_time
 from console.faults.scratch.host import ProgressListener
 from console.faults.scratch.readiness import REGIONS_PER_STORE, advance_layout

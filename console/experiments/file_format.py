@@ -1,0 +1,84 @@
+"""The console's extension to the Chaos Toolkit file format: its fields, and functions that write its parts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from console.boundary.shapes import read_mapping
+from console.model.experiment import (
+    CONTEXT_LABELS,
+    EXPERIMENT_TYPES,
+)
+from console.model.scratch import ScratchSpec
+from console.util.structs import replace
+
+from .parser import ExperimentDocument
+
+EXTENSION_NAME = "chaos-console"
+ACTIONS_MODULE = "console.experiments.chaostoolkit.actions"
+REQUIRED_FIELDS = {
+    "experiment_type": "one of " + ", ".join(EXPERIMENT_TYPES),
+    "target_component": "a component or a selector, as in store-with-most-leaders",
+    "hypothesis": '"When ..., the system should ..."',
+    "environment": "test or staging",
+    "blast_radius": "how many targets at most, as in {max_targets: 1}",
+    "duration": "seconds, at most 600",
+    "rollback_plan": "how the fault is reverted, a list of steps",
+}
+KNOWN_FIELDS = {
+    *REQUIRED_FIELDS,
+    *CONTEXT_LABELS,
+    "name",
+    "version",
+    "scope",
+    "security",
+    "approved_by",
+    "baseline_s",
+    "recovery_s",
+    "success_criteria",
+    "abort_if",
+    "steady_state",
+    "files",
+    "allow_quorum_loss",
+    "on_call",
+    "canary",
+    "consistency",
+    "widens",
+    "lab",
+}
+FILL_IN = "FILL IN"  # the value of fields that an import could not fill
+STALE_READS = "stale-reads"  # a value of `consistency`
+# The phases of an abort condition.
+FAULT_PHASE = "fault"
+RESTORE_PHASE = "after_restore"
+
+
+def add_approval(document: ExperimentDocument, approver: str) -> ExperimentDocument:
+    """Return the file with the name of the person who approves this run, added to any name in the file."""
+    extensions = document.data.get("extensions")
+    if not approver or not isinstance(extensions, list):
+        return document
+    allowed_names = list(extensions)
+    for index, extension in enumerate(extensions):
+        if isinstance(extension, dict) and extension.get("name") == EXTENSION_NAME:
+            approvers = filter(None, (str(extension.get("approved_by") or ""), approver))
+            allowed_names[index] = {**extension, "approved_by": ", ".join(dict.fromkeys(approvers))}
+    return replace(document, data={**document.data, "extensions": allowed_names})
+
+
+def add_lab(data: Mapping[str, Any], spec: ScratchSpec) -> dict[str, Any]:
+    """Return a checked file so that it describes this scratch lab."""
+    lab = {"stores": spec.stores, "version": spec.version, "set": list(spec.settings)}
+    blocks = map(read_mapping, data["extensions"])
+    return {**data, "extensions": [{**b, "lab": lab} if b.get("name") == EXTENSION_NAME else b for b in blocks]}
+
+
+def build_action(name: str, function: str, arguments: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return an action that calls `inject`, `revert` or `revert_all`."""
+    provider: dict[str, Any] = {"type": "python", "module": ACTIONS_MODULE, "func": function}
+    return {
+        "type": "action",
+        "name": name,
+        "provider": provider | ({"arguments": dict(arguments)} if arguments else {}),
+    }

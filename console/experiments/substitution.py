@@ -1,0 +1,76 @@
+"""Substitution of `${name}` variables while an experiment file is validated."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+
+from console.boundary.shapes import read_mapping
+
+from .chaoslib_secrets import is_secret
+
+
+class Substitution:
+    """A file's configuration and secrets, loaded when the first `${` is found.
+
+    Args:
+        variables: As in `Runtime`.
+    """
+
+    def __init__(self, data: Mapping[str, Any], variables: Mapping[str, Any]) -> None:
+        self._data = data
+        self._variables = variables
+
+    def __call__(self, value: Any) -> Any:
+        """Return the value with its variables filled in; unchanged if it has none or they cannot be loaded."""
+        if not _has_variable(value):
+            return value
+        from chaoslib import substitute
+
+        configuration, secrets = self._values
+        return substitute(value, configuration, secrets)
+
+    def fill_title(self, value: str) -> str:
+        """Fill in the variables of a title, which everybody can read, without any secrets."""
+        if not _has_variable(value):
+            return value
+        from chaoslib import substitute
+
+        declared_configuration = read_mapping(self._data.get("configuration"))
+        public = {k: v for k, v in self._values[0].items() if not is_secret(str(k), declared_configuration.get(k))}
+        return str(substitute(value, public, {}))
+
+    @cached_property
+    def _values(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """The variables that can be loaded without running anything; the whole check reports the others."""
+        from chaoslib.configuration import load_configuration
+        from chaoslib.secret import load_secrets
+
+        given_configuration = self._variables.get("configuration") or {}
+        kept = self._variables.get("secrets") or {}
+        configuration: dict[str, Any] = {}
+        secrets: dict[str, Any] = {}
+        for key, value in read_mapping(self._data.get("configuration")).items():
+            configuration |= _try_load(load_configuration, {key: copy.deepcopy(value)}, dict(given_configuration))
+        configuration = {k: v for k, v in configuration.items() if read_mapping(v).get("type") != "probe"}
+        for key, value in read_mapping(self._data.get("secrets")).items():
+            if isinstance(value, Mapping) and value.get("type") != "vault":  # a check sends no requests to a vault
+                secrets |= _try_load(load_secrets, {key: value}, configuration, dict(kept))
+        return configuration, {k: v for k, v in secrets.items() if isinstance(v, Mapping)}
+
+
+def _try_load(load: Any, *arguments: Any) -> dict[str, Any]:
+    try:
+        return dict(load(*arguments))
+    except Exception:  # noqa: BLE001 - the whole check reports it, with its field
+        return {}
+
+
+def _has_variable(value: Any) -> bool:
+    if isinstance(value, str):
+        return "$" in value
+    if isinstance(value, Mapping):
+        return any(_has_variable(v) for v in value.values())
+    return any(_has_variable(v) for v in value) if isinstance(value, (list, tuple)) else False

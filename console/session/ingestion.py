@@ -1,0 +1,75 @@
+"""The path of an observation through a session: flight record, fold, detection, and follow-up on incidents."""
+
+from __future__ import annotations
+
+from console.model.cluster import REGION_LIST_KIND
+from console.model.health.region_health import have_moved
+from console.model.incident import Incident
+from console.model.observation import Observation
+from console.observe.record import TIME_DIGITS
+from console.observe.supervised_source import clean_observation
+
+from .parts import SessionParts
+from .sinks import IncidentChanges
+from .verdict import find_earlier_start
+
+YOUNG_INCIDENT_S = 120.0  # an older one may stand for days, and its regions are not asked for all the time
+
+
+class Ingestion:
+    """Processes the observations of one session in order."""
+
+    def __init__(self, parts: SessionParts) -> None:
+        self._parts = parts
+        self._incidents = IncidentChanges()
+        self._fed_t = 0.0  # of the last observation
+
+    def feed(self, obs: Observation) -> None:
+        """Take one observation from a source through record, fold, detection and rules.
+
+        Its text is made printable and loses its secrets here, so that all later code may show, send and store it.
+        """
+        # The session evaluates the times that its record has, in their order, so that a replay finds the same
+        # incidents.
+        self._fed_t = max(self._fed_t, round(obs.t, TIME_DIGITS))
+        obs = clean_observation(obs, self._fed_t)
+        if self._parts.resources.recording is not None:
+            self._parts.resources.recording.write(obs, cleaned=True)
+        pipeline = self._parts.resources.pipeline
+        earlier_events = self._parts.timeline.events
+        earlier_regions = pipeline.cluster.region_list
+        has_changed = pipeline.feed(obs)
+        if obs.kind.startswith("stats/"):
+            self._parts.usage.add_sample(pipeline.cluster, obs.kind.removeprefix("stats/"))
+        self._parts.timeline.observe(obs, pipeline.cluster, pipeline.detection.incidents)
+        if has_changed:
+            self._report_incidents()
+        if has_changed or obs.kind == "tick":
+            self._follow_incidents()
+        have_regions_moved = obs.kind == REGION_LIST_KIND and have_moved(earlier_regions, pipeline.cluster.region_list)
+        self._parts.changes.note_change(news=have_regions_moved or self._parts.timeline.events is not earlier_events)
+
+    def _report_incidents(self) -> None:
+        """Pass the changes of the incidents to the sinks."""
+        for change in self._incidents.find_changes(self._parts.now(), (j.incident for j in self._parts.diagnosed)):
+            self._parts.emit(change)
+            if change.incident.began_before_session and change.incident.ended is None:
+                self._parts.tasks.start(f"start of {change.incident.id}", self._date_incident(change.incident))
+
+    async def _date_incident(self, incident: Incident) -> None:
+        """Date an incident from before the session by what an earlier process has stored."""
+        began_wall = await find_earlier_start(self._parts.resources, self._parts.lookups.tickets.lab, incident)
+        if began_wall is not None:
+            self._parts.resources.pipeline.set_known_start(incident.id, self._parts.to_session_time(began_wall))
+            self._parts.changes.note_change()
+
+    def _follow_incidents(self) -> None:
+        """Start the diagnoses and deciding tests that are due, and update the detection timer."""
+        for diagnosed in self._parts.policy.follow_incidents(self._parts.now()):
+            self._parts.operations.marks.append((diagnosed.incident.opened, "detected"))
+        self._parts.deciding_tests.start_due_test(self._parts.now())
+        self._parts.update_timer()
+        if not self._parts.resources.is_short:
+            running = (timer for timer in self._parts.timing.timers if timer.running)
+            is_eventful = any(timer.injection or self._parts.now() - timer.zero < YOUNG_INCIDENT_S for timer in running)
+            self._parts.sources.follow_regions(self._parts.resources.pipeline.cluster, is_eventful=is_eventful)

@@ -1,0 +1,57 @@
+"""The order in which a session starts its background tasks and closes its parts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from console.model.fault import Revert
+from console.model.platform import PlatformError
+
+from .parts import SessionParts
+from .watch_log import WatchLog
+
+CLEANUP_TIMEOUT_S = 8.0  # for this console's helper containers to be removed
+
+
+def start_background_tasks(parts: SessionParts) -> None:
+    """Start the tasks that apply to this kind of session."""
+    parts.sources.start_load_log()
+    parts.application.begin()
+    if not parts.resources.is_short:
+        parts.tasks.start("reads", parts.reading.run())
+    if parts.resources.actor is not None and not parts.resources.embedded:
+        parts.tasks.start("load of others", parts.own_load.hear_others())
+    if parts.resources.owns_injections and parts.resources.actor is not None:
+        parts.tasks.start("begun", parts.resources.actor.record_action("session", **parts.resources.build_audit_data()))
+        parts.tasks.start("abandoned keys", parts.consistency.remove_abandoned_keys())
+        parts.tasks.start("stuck client", parts.stuck_client.run())
+        parts.tasks.start("preflight", parts.operations.check_availability())  # it may start a helper container
+    if parts.resources.db is not None and parts.resources.keeps_history:
+        parts.tasks.start("tickets", parts.ticket_writer.run())
+        parts.tasks.start("repositories", parts.repositories.run())
+        parts.tasks.start("unsent alerts", parts.unsent_alerts.run())
+        parts.tasks.start("watch log", WatchLog(parts.resources, parts.lookups.tickets.lab).run())
+
+
+async def close_parts(parts: SessionParts, reason: str) -> tuple[Revert, ...]:
+    """Revert active faults first, then close every part. Return the revert results."""
+    resources = parts.resources
+    results: tuple[Revert, ...] = ()
+    if resources.owns_injections and not parts.operations.detached:
+        results = await parts.operations.revert_all(reason, disarm=False)
+    await asyncio.gather(parts.consistency.close(), parts.own_load.close(), parts.application.close())
+    await parts.policy.close()
+    await parts.tasks.close(CLEANUP_TIMEOUT_S)
+    await parts.sources.close()
+    await parts.ticket_writer.close()
+    if resources.actor is not None:
+        await resources.actor.lab.close()
+    if resources.supervisor is not None:
+        await resources.supervisor.release_lease()
+    if resources.recording is not None:
+        resources.recording.close()
+    for closer in resources.closers:
+        with contextlib.suppress(OSError, PlatformError, TimeoutError):
+            await closer()
+    return results

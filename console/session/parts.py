@@ -1,0 +1,94 @@
+"""The parts of a session, and the few operations on them that its lifecycle, ingestion and view all need."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from console.diagnose.pipeline import DiagnosedIncident
+from console.model.cluster import Cluster
+from console.model.fault import Injection
+from console.model.session_events import SessionEvent
+from console.observe.plan import Sources
+from console.observe.supervised_source import Tasks
+
+from .application_controller import ApplicationController
+from .change_counter import ChangeCounter
+from .check_controller import CheckController
+from .deciding_tests import DecidingTests
+from .detection_timer import DetectionTiming
+from .diagnoser import Diagnoser, ModelTools
+from .diagnosis_policy import DiagnosisPolicy
+from .instance_details import ComponentInspector, UsageHistory
+from .load_controller import LoadController
+from .lookups import Lookups
+from .operations import Operations
+from .own_reads import ReadingSupervisor
+from .resources import SessionResources
+from .sinks import Sinks
+from .stuck_client import ClientRestarter
+from .ticket_writer import TicketWriter
+from .timeline import Timeline
+from .watch_feeds import RepositoryFeed, UnsentAlertFeed
+
+
+@dataclass(eq=False, kw_only=True)
+class SessionParts:
+    """The base of `Session`. `wiring.py` creates and connects the parts."""
+
+    resources: SessionResources
+    changes: ChangeCounter
+    tasks: Tasks
+    timeline: Timeline
+    sinks: Sinks
+    ticket_writer: TicketWriter
+    sources: Sources
+    reading: ReadingSupervisor
+    usage: UsageHistory
+    inspector: ComponentInspector
+    timing: DetectionTiming
+    diagnoser: Diagnoser
+    operations: Operations
+    stuck_client: ClientRestarter
+    consistency: CheckController
+    own_load: LoadController
+    application: ApplicationController
+    repositories: RepositoryFeed
+    unsent_alerts: UnsentAlertFeed
+    tools: ModelTools
+    policy: DiagnosisPolicy
+    deciding_tests: DecidingTests
+    lookups: Lookups
+
+    def now(self) -> float:
+        """Return the session clock in seconds."""
+        return self.resources.clock.now()
+
+    @property
+    def cluster(self) -> Cluster:
+        """The present state of the cluster."""
+        return self.resources.pipeline.cluster
+
+    @property
+    def diagnosed(self) -> tuple[DiagnosedIncident, ...]:
+        """The incidents, each with the rules' diagnosis."""
+        return self.resources.pipeline.diagnosed
+
+    def emit(self, event: SessionEvent) -> None:
+        """Pass an event to every sink."""
+        self.sinks.emit(event)
+
+    def to_session_time(self, wall: float) -> float:
+        """Convert a Unix time to the session clock."""
+        clock = self.resources.clock
+        return self.now() - (clock.wall() - wall) * clock.speed
+
+    def list_shown_injections(self) -> tuple[Injection, ...]:
+        """Return the injections, with the game master's secret one masked."""
+        actor = self.resources.actor
+        return tuple(self.operations.master.mask_secret(i) for i in actor.injections) if actor else ()
+
+    def update_timer(self) -> None:
+        """Update the timeline and detection timers from the current injections."""
+        injections = self.list_shown_injections()
+        self.timeline.add_begun_injections(injections)
+        self.timing.update(injections, self.diagnosed, self.diagnoser.run, self.resources.pipeline.cluster)

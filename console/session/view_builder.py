@@ -1,0 +1,71 @@
+"""Builds the frozen `View` that screens and commands read from a live session."""
+
+from __future__ import annotations
+
+from console.model.cluster import Cluster
+from console.model.health.cluster_level import evaluate_level
+from console.model.health.component_health import is_load_running
+from console.model.view import Chapter, View
+from console.util.private_text import hide_private
+
+from .parts import SessionParts
+
+MAX_START_S = 10.0  # after this time without any data, the session reports that there is no cluster
+MAX_MARKS = 60
+
+
+def build_view(parts: SessionParts, *, why_simulated: str, chapter: Chapter | None, is_presented: bool) -> View:
+    """Return the current state. With `is_presented`, a demo audience sees it, so private details are hidden."""
+    resources = parts.resources
+    cluster = parts.resources.pipeline.cluster
+    actor = resources.actor
+    incidents = tuple(j.incident for j in parts.diagnosed)
+    injections = parts.list_shown_injections()
+    return View(
+        seq=parts.changes.version,
+        now=parts.now(),
+        wall=parts.resources.clock.wall(),
+        mode=resources.mode,
+        why_simulated=why_simulated,
+        project=resources.project,
+        cluster=cluster,
+        level=evaluate_level(cluster, incidents),
+        blind=parts.resources.pipeline.detection.blind,
+        read_only=actor is None or bool(actor.policy.read_only),
+        read_only_reason=resources.no_actor_reason if actor is None else actor.policy.read_only,
+        disarmed=_describe_disarming(parts, is_presented=is_presented),
+        is_presented=is_presented,
+        journal=resources.supervisor.journal_error if resources.supervisor else "",
+        unsent_alert=parts.unsent_alerts.message,
+        injections=injections,
+        limit=actor.policy.limit if actor else 0,
+        faults=parts.operations.faults,
+        incidents=incidents,
+        verdicts={j.incident.id: j.diagnosis for j in parts.diagnosed},
+        causes=parts.timing.find_causes(injections, parts.diagnosed),
+        looks=parts.deciding_tests.results,
+        timers=parts.timing.timers,
+        diagnosis=parts.diagnoser.run,
+        earlier=parts.diagnoser.earlier,
+        timeline=parts.timeline.events,
+        revert=parts.operations.progress,
+        chapter=chapter,
+        marks=tuple(sorted([*parts.operations.marks, *parts.timing.list_fault_marks()])[-MAX_MARKS:]),
+        load_on=is_load_running(cluster),
+        starting="" if _has_begun(cluster) else "the first answers",
+        record_path=str(resources.recording.path) if resources.recording else "",
+        experiment=resources.experiments.run if resources.experiments else None,
+    )
+
+
+def _describe_disarming(parts: SessionParts, *, is_presented: bool) -> str:
+    """Return why the console is disarmed, and who did it unless that was this console."""
+    actor = parts.resources.actor
+    reason = "" if actor is None else actor.disarmed.removesuffix(f" (by {actor.policy.who})")
+    return hide_private(reason) if is_presented else reason
+
+
+def _has_begun(cluster: Cluster) -> bool:
+    """Return whether there is anything to evaluate: before that, the state of the cluster is unknown."""
+    has_components = bool(cluster.stores or cluster.members or cluster.instances)
+    return has_components or cluster.t > MAX_START_S
