@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from .run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, run_together
+from .run import DEADLINE_VARIABLE, OUT_OF_TIME, count_skipped, record_skips, run_together
 
 REPORT = """<testsuites><testsuite>
 <testcase name="a"/>
@@ -31,3 +31,20 @@ def test_no_test_begins_after_the_deadline_and_the_run_fails(monkeypatch, capfd)
     monkeypatch.setenv(DEADLINE_VARIABLE, "1")
     assert run_together([[f"{__file__}::test_every_reason_is_counted", "-p", "no:cacheprovider"]]) == [1]
     assert f"1 left out: {OUT_OF_TIME}" in capfd.readouterr().out
+
+
+def test_only_listed_skips_are_allowed(tmp_path: Path) -> None:
+    unexpected = ["Porcupine needs Go and its module", "it needs root and strace", "no reason given"]
+    assert (
+        record_skips(["no agg here", "corrupt: no netem: unknown qdisc", *unexpected], tmp_path / "log") == unexpected
+    )
+    assert (tmp_path / "log").read_text() == "agg\nnetem\n"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("reason", "in_ci", "code"), [("no agg here", True, 0), ("new", True, 1), ("new", False, 0)])
+def test_an_unexpected_skip_fails_only_in_ci(tmp_path: Path, monkeypatch, reason: str, in_ci: bool, code: int) -> None:
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.chdir(tmp_path)
+    Path("test_skip.py").write_text(f"import pytest\ndef test_skip(): pytest.skip({reason!r})")
+    assert run_together([["test_skip.py"]], "log" if in_ci else "") == [code]

@@ -18,7 +18,19 @@ from console.cli.main import run
 code = run(sys.argv[1:])
 print(json.dumps([code, sorted(set(sys.modules) - before)]))
 """
-OWN_BASE = {"boundary", "cli", "extras", "faults", "log", "model", "observe", "platforms", "session", "settings"}
+OWN_BASE = {
+    "boundary",
+    "cli",
+    "extras",
+    "faults",
+    "log",
+    "model",
+    "util",
+    "observe",
+    "platforms",
+    "session",
+    "settings",
+}
 OWN_BY_COMMAND = {
     "inject kill tikv1": {*OWN_BASE, "storage", "tikv", "cluster"},
     "revert": {*OWN_BASE, "storage", "tikv", "consistency"},

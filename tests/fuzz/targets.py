@@ -21,6 +21,7 @@ from hypothesis import strategies as st
 
 from console.application.output import ProgramOutput
 from console.boundary import caps, json_text
+from console.boundary.http_parser import MAX_HEADERS, DisconnectedError, MalformedResponseError, ResponseParser
 from console.boundary.log_stream import LogStream
 from console.boundary.signed_request import ForbiddenError
 from console.boundary.toml_text import decode_toml
@@ -340,6 +341,38 @@ CLIENT_LINES = (
 )
 
 
+HTTP_RESPONSES = (
+    "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}",
+    "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\n{}\r\n0\r\nTrailer: x\r\n\r\n",
+    "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.0 503 Unavailable\r\nFolded: a\r\n b\r\n\r\nno leader",
+    "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nraw",
+)
+
+
+def _http_exchanges() -> st.SearchStrategy[list[Any]]:
+    methods = st.sampled_from(("GET", "HEAD", "CONNECT"))
+    return st.tuples(methods, change_text(HTTP_RESPONSES), st.integers(1, 200)).map(list)
+
+
+def parse_http_response(exchange: list[Any]) -> None:
+    """Parse a response that arrives in packets of one size. It must be either complete or rejected in one line."""
+    method, text, packet_size = exchange
+    data = text.encode(errors="surrogatepass")
+    response = ResponseParser(method)
+    try:
+        for start in range(0, len(data), packet_size):
+            response.feed(data[start : start + packet_size])
+        response.feed_eof()
+    except (MalformedResponseError, DisconnectedError) as error:
+        if not str(error).isprintable():
+            raise
+        return
+    assert response.is_complete
+    assert response.status_code >= 200
+    assert len(response.headers) <= MAX_HEADERS
+    assert response.unread_bytes == len(response.take_body()) <= len(data)
+
+
 def _record_text() -> st.SearchStrategy[str]:
     import gzip
 
@@ -357,6 +390,7 @@ def _is_pd_answer(given: Any) -> bool:
 
 
 TARGETS: dict[str, Target] = {
+    "http": Target(_http_exchanges, parse_http_response),
     "pd": Target(lambda: change_structure(read_pd_answers()).filter(_is_pd_answer), reduce_pd_answer),
     "regions": Target(lambda: change_structure(read_region_answers()), reduce_region_answer),
     "engine": Target(
